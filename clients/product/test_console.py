@@ -109,6 +109,7 @@ def test_find_and_open_a_topic_by_keyboard(page):
     page.keyboard.insert_text("ord")
     page.locator("text=1 topic").wait_for()
     screenshot(page, "topics")
+    assert column(page, 4) == ["2000"]
     assert page.evaluate("() => document.activeElement.id") == "search"
     requests = []
     page.on("request", lambda sent: requests.append(sent.url))
@@ -118,8 +119,12 @@ def test_find_and_open_a_topic_by_keyboard(page):
             break
     assert requests == [], "leaving the search field replaces the list, and with it the link that has the focus"
     page.keyboard.press("Enter")
-    page.wait_for_url("**/topic?name=orders")
+    page.wait_for_url("**/records?topic=orders")
+    assert page.locator(".headings span").all_inner_texts() == ["Partition:offset", "Timestamp", "Key", "Value"]
+    page.click(".tabs >> text=Consumers")
     page.locator("section:has(h2:text('Consumer groups')) a", has_text="billing").wait_for()
+    page.click(".tabs >> text=Producers")
+    page.wait_for_url("**/topic/producers?topic=orders")
     assert page.locator("section:has(h2:text('Producers')) tbody tr").count() == 1
 
 
@@ -209,7 +214,8 @@ def photograph_traffic(broker, page, offsets):
         offsets = {group: min(at + (at * 7 + step * step * 31) % 300 + (20 if group == "search-indexer" else 330),
                               5400 + 400 * step - at % 90) for group, at in offsets.items()}
         commit(admin, offsets)
-        for name, path in (("lag", "/groups"), ("topic", "/topic?name=clicks"), ("group", "/group?id=search-indexer")):
+        for name, path in (("lag", "/groups"), ("topic", "/topic/consumers?topic=clicks"),
+                           ("group", "/group?id=search-indexer")):
             page.goto(path)
             screenshot(page, name)
         time.sleep(3)
@@ -341,7 +347,6 @@ def test_read_and_write_protobuf_and_empty_the_topic(broker, page):
     page.click("text=Empty…")
     page.fill("input[name=sure]", "sensors")
     page.click("button:has-text('Delete all records')")
-    page.click("text=Browse records")
     page.locator("text=No records").wait_for()
 
 
@@ -406,7 +411,7 @@ def test_create_and_delete_a_topic_and_see_it_in_the_history(page):
     page.goto("/topics/new")
     page.fill("input[name=name]", "short-lived")
     page.click("button:has-text('Create')")
-    page.wait_for_url("**/topic?name=short-lived")
+    page.wait_for_url("**/records?topic=short-lived")
     page.click("text=Delete…")
     page.fill("input[name=sure]", "short-lived")
     page.click("button:has-text('Delete topic')")
@@ -459,7 +464,7 @@ def test_one_node_shows_the_cluster_and_the_failure_of_another(servers, browser)
     page.locator("text=Broker 3 is fenced").wait_for()
     page.locator("text=under-replicated").first.wait_for()
     screenshot(page, "trouble")
-    for path in ("/topics", "/topic?name=orders", "/records?topic=orders", "/groups", "/group?id=billing",
+    for path in ("/topics", "/topic/partitions?topic=orders", "/records?topic=orders", "/groups", "/group?id=billing",
                  "/broker?id=2", "/broker?id=3", "/balance", "/transactions", "/schemas"):
         assert page.goto(path).status == 200, path
     reload_until(page, "/history", "main", "broker 3 was fenced")

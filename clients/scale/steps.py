@@ -29,7 +29,8 @@ SHORTENED = ("log.retention.check.interval.ms", "log.initial.task.delay.ms", "lo
 # Background work has ended when no node has used this share of a core in any of so many seconds.
 QUIET_SHARE, QUIET_SECONDS = 0.1, 3
 GROUP, TOPIC = "offsets", f"{PREFIX}0"
-PAGES = ("/metrics", "/", "/topics", f"/topic?name={TOPIC}", f"/records?topic={TOPIC}", "/groups", f"/group?id={GROUP}",
+PAGES = ("/metrics", "/", "/topics", f"/topic/partitions?topic={TOPIC}", f"/records?topic={TOPIC}",
+         "/groups", f"/group?id={GROUP}",
          f"/group/reset?id={GROUP}&to=earliest", "/history", f"/history/why?topic={TOPIC}&partition=0",
          "/readyz/in-sync")
 COMMANDS = ("cluster status", "doctor", "topic list", "topic describe", "top -n 1 -i 100ms", "group list",

@@ -1,8 +1,8 @@
-//! The sizes of partitions and topics, from the log directories of their leaders.
+//! The sizes of partitions and topics, in bytes and in records, as their leaders report them.
 
 use std::collections::BTreeMap;
 
-use crate::{Client, Topic, in_requests, led_partitions};
+use crate::{At, Client, Topic, by_topic, in_requests, led_partitions};
 
 /// Sizes in bytes, by topic and partition.
 pub type Sizes = BTreeMap<String, BTreeMap<i32, u64>>;
@@ -28,4 +28,29 @@ pub fn sizes(client: &mut Client, topics: &[Topic]) -> BTreeMap<String, u64> {
         Some((topic.name.clone(), sizes.values().sum()))
     };
     topics.iter().filter_map(size).collect()
+}
+
+/// Returns the start and end offset of each partition whose leader responds, by topic and partition.
+pub fn offsets(client: &mut Client, topics: &[Topic]) -> BTreeMap<String, BTreeMap<i32, (i64, i64)>> {
+    let all = topics.iter().flat_map(|topic| topic.partitions.iter().map(|one| (&*topic.name, one.index)));
+    let starts = client.offsets_at(&by_topic(all), At::Beginning).unwrap_or_default();
+    // A frozen leader is not waited for a second time.
+    let answered = by_topic(starts.keys().map(|(name, index)| (name.as_str(), *index)));
+    let mut found = BTreeMap::<_, BTreeMap<_, _>>::new();
+    for (key, end) in client.offsets_at(&answered, At::End).unwrap_or_default() {
+        let start = starts[&key];
+        found.entry(key.0).or_default().insert(key.1, (start, end));
+    }
+    found
+}
+
+/// Returns each topic's number of records, counted by offsets: it includes transaction markers, and what compaction has
+/// removed. Topics of which a partition does not answer are omitted.
+pub fn records(client: &mut Client, topics: &[Topic]) -> BTreeMap<String, i64> {
+    let known = offsets(client, topics);
+    let count = |topic: &Topic| {
+        let ranges = known.get(&topic.name).filter(|ranges| ranges.len() == topic.partitions.len())?;
+        Some((topic.name.clone(), ranges.values().map(|(start, end)| (end - start).max(0)).sum()))
+    };
+    topics.iter().filter_map(count).collect()
 }

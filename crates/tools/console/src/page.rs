@@ -8,6 +8,7 @@ use chronik_admin::schemas::Refusal;
 use maud::{DOCTYPE, Markup, html};
 
 use super::assets;
+use super::parts::with_code;
 use super::response::{self, Response};
 use super::visit::{Answer, Visit};
 
@@ -134,6 +135,6 @@ pub(crate) fn refusal(visit: &Visit, status: StatusCode, reason: &str) -> Respon
         StatusCode::SERVICE_UNAVAILABLE => "Console unavailable",
         _ => "Request failed",
     };
-    let body = html! { section.narrow.card { h1 { (title) } p role="alert" { (reason) } } };
+    let body = html! { section.narrow.card { h1 { (title) } p role="alert" { (with_code(reason)) } } };
     response::html(status, frame(visit, title, &body))
 }

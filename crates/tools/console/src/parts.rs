@@ -81,7 +81,8 @@ pub(crate) fn explained(findings: &[Finding]) -> Markup {
     html! { @for one in findings {
         p {
             @if one.severity != Severity::Fine { (status(std::slice::from_ref(one))) " " }
-            (one) br; span.quiet { (with_code(&one.remedy)) }
+            (with_code(&one.to_string()))
+            @if !one.remedy.is_empty() { br; span.quiet { "What to do: " (with_code(&one.remedy)) } }
         }
     } }
 }

@@ -1,5 +1,6 @@
 //! The settings of a topic or a broker, each with the place where it was set.
 
+use chronik_admin::text::with_unit;
 use chronik_admin::view::{Cell, View};
 use chronik_admin::{Setting, Source};
 use maud::{Markup, html};
@@ -19,7 +20,8 @@ pub(crate) fn section(visit: &Visit, settings: Option<&[Setting]>, topic: Option
     };
     let (defaults, own): (Vec<_>, Vec<_>) =
         settings.iter().partition(|setting| setting.source == Source::Default);
-    let is_open = visit.query().any(|(name, _)| name.starts_with(DEFAULTS));
+    // A topic's settings have a page to themselves.
+    let is_open = topic.is_some() || visit.query().any(|(name, _)| name.starts_with(DEFAULTS));
     html! { section.settings { h2 { "Settings" }
         @if own.is_empty() { p.quiet { "All settings have their default values." } }
         @else { (table(visit, "settings-", own, topic)) }
@@ -33,7 +35,7 @@ fn table(visit: &Visit, prefix: &'static str, settings: Vec<&Setting>, topic: Op
         .column("Value", Cell::Code, |setting| &setting.value)
         .draw("Value", |setting| match setting.value.as_deref() {
             Some("") => quiet("empty"),
-            Some(value) => html! { code { (value) } },
+            Some(value) => html! { code { (value) } @if let Some(text) = with_unit(&setting.name, value) { " " (quiet(&format!("({text})"))) } },
             None => quiet("not set, or secret"),
         })
         .column("Source", Cell::Text, |setting| source(setting.source))

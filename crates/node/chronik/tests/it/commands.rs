@@ -339,6 +339,8 @@ fn records_are_chosen_and_copied() {
     assert_eq!(node.run(&as_group, ""), "coffee and cake\n");
     let lag = node.run(&["group", "lag", "shop"], "");
     assert!(lag.contains("TOTAL LAG") && lag.trim_end().ends_with("shop   0"), "{lag}");
+    let described = node.run(&["group", "describe", "shop"], "");
+    assert!(described.starts_with("shop: Empty") && described.ends_with(&lag), "{described}");
     let read = node.run(&["consume", "orders", "-o", "json"], "");
     node.run(&["produce", "copy", "--json"], &read);
     let copied = json_lines(&node.run(&["consume", "copy", "-o", "json"], ""));

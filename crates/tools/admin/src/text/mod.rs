@@ -16,16 +16,53 @@ pub fn setting(text: &str) -> Result<(String, String), String> {
     let pair =
         text.split_once('=').map(|(key, value)| (key.trim(), value)).filter(|(key, _)| !key.is_empty());
     let (key, value) = pair.ok_or("write it as key=value, such as cleanup.policy=compact")?;
-    let plain = if is_number(value.trim()) {
-        None
-    } else if key.rsplit('.').next() == Some("ms") {
-        time::duration(value).ok().map(|duration| duration.as_millis().to_string())
-    } else if key.split('.').any(|word| word == "bytes") || key.ends_with(".throttled.rate") {
-        byte_count(value).ok().map(|bytes| bytes.to_string())
-    } else {
-        None
+    Ok((key.to_owned(), without_unit(key, value)))
+}
+
+/// What the value of a setting counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unit {
+    Milliseconds,
+    Bytes,
+}
+
+impl Unit {
+    /// Returns the unit that a setting's name implies.
+    pub fn of(key: &str) -> Option<Unit> {
+        if key.rsplit('.').next() == Some("ms") {
+            return Some(Unit::Milliseconds);
+        }
+        (key.split('.').any(|word| word == "bytes") || key.ends_with(".throttled.rate"))
+            .then_some(Unit::Bytes)
+    }
+}
+
+/// Turns a duration or a size into the plain number that brokers take for `key`. Other values stay as they are.
+pub fn without_unit(key: &str, value: &str) -> String {
+    let plain = Unit::of(key).filter(|_| !is_number(value.trim())).and_then(|unit| match unit {
+        Unit::Milliseconds => time::duration(value).ok().map(|duration| duration.as_millis().to_string()),
+        Unit::Bytes => byte_count(value).ok().map(|bytes| bytes.to_string()),
+    });
+    plain.unwrap_or_else(|| value.to_owned())
+}
+
+/// Writes a setting's number in the largest unit that divides it, such as `7d` or `64MiB`. Returns `None` if there is
+/// none, or if [`without_unit`] would not give the same number back.
+pub fn with_unit(key: &str, value: &str) -> Option<String> {
+    let units: &[(&str, u64)] = match Unit::of(key)? {
+        Unit::Milliseconds => &[("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1000)],
+        Unit::Bytes => &[
+            ("GiB", 1 << 30),
+            ("GB", 1_000_000_000),
+            ("MiB", 1 << 20),
+            ("MB", 1_000_000),
+            ("KiB", 1024),
+            ("kB", 1000),
+        ],
     };
-    Ok((key.to_owned(), plain.unwrap_or_else(|| value.to_owned())))
+    let number = value.parse::<u64>().ok().filter(|number| *number > 0)?;
+    let (name, each) = units.iter().find(|(_, each)| number.is_multiple_of(*each))?;
+    Some(format!("{}{name}", number / each)).filter(|text| without_unit(key, text) == value)
 }
 
 /// Parses a size: a number of bytes, or a number with a decimal unit (`kB`, `MB`, `GB`, `TB`) or a binary one (`KiB`,
@@ -135,6 +172,21 @@ mod tests {
             ("ssl.key.password=7d", "7d"),
         ] {
             assert_eq!(setting(text).unwrap().1, value, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_number_gets_a_unit_only_if_that_is_exact() {
+        for (key, value, text) in [
+            ("retention.ms", "604800000", Some("7d")),
+            ("retention.ms", "90000", Some("90s")),
+            ("retention.ms", "1500", None),
+            ("retention.ms", "-1", None),
+            ("retention.ms", "9223372036854775000", None),
+            ("segment.bytes", "1073741824", Some("1GiB")),
+            ("flush.messages", "1000", None),
+        ] {
+            assert_eq!(super::with_unit(key, value).as_deref(), text, "{key}={value}");
         }
     }
 

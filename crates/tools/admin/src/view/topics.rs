@@ -6,11 +6,16 @@ use crate::{Partition, Topic};
 /// Looks up a number that is not part of the metadata.
 pub type Lookup<'a, T> = &'a dyn Fn(&T) -> Option<i64>;
 
-pub fn list<'a>(topics: &'a [Topic], bytes: Lookup<'a, Topic>) -> View<'a, Topic> {
+pub fn list<'a>(
+    topics: &'a [Topic],
+    records: Lookup<'a, Topic>,
+    bytes: Lookup<'a, Topic>,
+) -> View<'a, Topic> {
     View::of(topics)
         .field("name", "Topic", Cell::Topic, |topic| &topic.name)
         .field("partitions", "Partitions", Cell::Count, |topic| topic.partitions.len())
         .field("replicationFactor", "Replicas", Cell::Count, Topic::replication_factor)
+        .field("records", "Records", Cell::Count, records)
         .field("bytes", "Size", Cell::Bytes, bytes)
         .field("id", "Id", Cell::Code, |topic| topic.id.to_string())
         .json("internal", |topic| topic.is_internal)

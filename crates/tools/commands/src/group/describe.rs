@@ -1,17 +1,17 @@
-//! `chronik group describe`: the state, settings and members of groups. A share group also has its queue, and a streams
-//! group its statuses, tasks, topology and lag.
+//! `chronik group describe`: the state, settings, members, offsets and lag of groups. A share group has its queue in
+//! place of offsets, and a streams group also its statuses, tasks and topology.
 
 use std::collections::BTreeMap;
 
 use anyhow::Result;
 use chronik_admin::group::streams::{self, Subtopology};
-use chronik_admin::group::{Described, Kind, Row, describe, own_settings, rows_of};
+use chronik_admin::group::{Described, Kind, Row, describe, find_oldest, own_settings, rows_of};
 use chronik_admin::queue::{Status, status};
 use chronik_admin::view::{self, Cell};
 use chronik_admin::{Client, Error};
 use serde_json::{Value, json};
 
-use super::queue;
+use super::{lag, queue};
 use crate::Printer;
 use crate::options::candidates::groups;
 use crate::options::connect::Connect;
@@ -30,8 +30,8 @@ struct Description {
     settings: Option<BTreeMap<String, String>>,
     queue: Option<Status>,
     statuses: Vec<String>,
-    /// Of a streams group; `None` unless it is known for every partition.
-    lag: Option<i64>,
+    /// The members are shown even if the offsets cannot be fetched.
+    offsets: Result<Vec<Row>, Error>,
 }
 
 pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
@@ -45,21 +45,29 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
 impl Description {
     fn ask(client: &mut Client, name: &str) -> Result<Description, Error> {
         let group = client.retry(|client| describe(client, name))?;
-        let rows = if group.kind == Kind::Streams { rows_of(client, &group).ok() } else { None };
+        let mut offsets = if group.kind == Kind::Share { Ok(Vec::new()) } else { rows_of(client, &group) };
+        if let Ok(rows) = &mut offsets {
+            find_oldest(client, rows);
+        }
         Ok(Description {
             settings: own_settings(client, name)?,
             queue: (group.kind == Kind::Share).then(|| status(client, name)).transpose()?,
             statuses: streams::statuses(client, &group)?,
-            lag: rows.filter(|rows| !rows.is_empty()).and_then(|rows| rows.iter().map(Row::lag).sum()),
+            offsets,
             group,
         })
+    }
+
+    /// Returns `None` unless the lag of every partition is known.
+    fn lag(&self) -> Option<i64> {
+        self.offsets.as_ref().ok().filter(|rows| !rows.is_empty())?.iter().map(Row::lag).sum()
     }
 
     fn print(&self, printer: &mut Printer) -> Result<()> {
         let group = &self.group;
         let epoch = group.epoch.map_or_else(String::new, |epoch| format!(", epoch {epoch}"));
         let lag = if group.kind == Kind::Streams {
-            format!(", lag {}", Cell::Count.text(&self.lag.into()))
+            format!(", lag {}", Cell::Count.text(&self.lag().into()))
         } else {
             String::new()
         };
@@ -83,6 +91,12 @@ impl Description {
         if let Some(status) = &self.queue {
             printer.line("")?;
             queue::print(&group.group, status, printer)?;
+        } else {
+            printer.line("")?;
+            match &self.offsets {
+                Ok(rows) => lag::print(rows, printer)?,
+                Err(error) => printer.line(printable(&format!("offsets and lag are unknown: {error}")))?,
+            }
         }
         if let Some(topology) = &group.topology {
             printer.line(format!("\ntopology epoch {}", topology.epoch))?;
@@ -105,10 +119,12 @@ impl Description {
         if let Some(status) = &self.queue {
             json["partitions"] = json!(view::groups::queue(&group.group, &status.rows, &status.dead));
             json["pausedOrBlocked"] = json!(view::groups::deferred(&status.deferred));
+        } else {
+            json["partitions"] = json!(self.offsets.as_deref().ok().map(view::groups::lag));
+            json["lag"] = json!(self.lag());
         }
         if group.kind == Kind::Streams {
             json["statuses"] = json!(self.statuses);
-            json["lag"] = json!(self.lag);
             json["topology"] = json!(group.topology.as_ref().map(|topology| {
                 let parts: Vec<Value> = topology.subtopologies.iter().map(subtopology_json).collect();
                 json!({ "epoch": topology.epoch, "subtopologies": parts })

@@ -47,10 +47,8 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
         return printer
             .document(&view::groups::lag(&rows).objects().into_iter().chain(queues).collect::<Value>());
     }
-    if !rows.is_empty() {
+    if !rows.is_empty() || queues.is_empty() {
         print(&rows, printer)?;
-    } else if queues.is_empty() {
-        printer.line("no committed offsets")?;
     }
     for (at, (group, status)) in queues.iter().enumerate() {
         if at > 0 || !rows.is_empty() {
@@ -61,7 +59,11 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     Ok(())
 }
 
-fn print(rows: &[Row], printer: &mut Printer) -> Result<()> {
+/// Prints the partitions, and each group's total.
+pub(super) fn print(rows: &[Row], printer: &mut Printer) -> Result<()> {
+    if rows.is_empty() {
+        return printer.line("no committed offsets");
+    }
     printer.rows(&view::groups::lag(rows))?;
     printer.line("")?;
     let mut totals = Vec::new();

@@ -18,8 +18,8 @@ crate::subcommands! {
     shared: Connect;
     /// List the groups of the cluster, with their members and lag
     List(list::Arguments) => list::run,
-    /// Show the state of groups, their members and settings, the queue of a share group, and the tasks and topology of
-    /// a streams group
+    /// Show the state of groups, their members, settings, offsets and lag, the queue of a share group, and the tasks
+    /// and topology of a streams group
     Describe(describe::Arguments) => describe::run,
     /// Show the lag of groups, by partition; for share groups also what is in flight and dead
     Lag(lag::Arguments) => lag::run,

@@ -1,8 +1,8 @@
-//! `chronik topic list`: all topics with their metadata and size.
+//! `chronik topic list`: all topics with their metadata, number of records and size.
 
 use anyhow::Result;
 use chronik_admin::facts::brokers;
-use chronik_admin::sizes::sizes;
+use chronik_admin::sizes::{records, sizes};
 use chronik_admin::view::{self, Cell, View};
 use chronik_admin::{Client, Topic, mirror, undelete};
 
@@ -28,13 +28,15 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     topics.retain(|topic| arguments.internal || !topic.is_internal);
     let sizes = sizes(&mut client, &topics);
     let size = |topic: &Topic| sizes.get(&topic.name).map(|bytes| *bytes as i64);
+    let records = records(&mut client, &topics);
+    let count = |topic: &Topic| records.get(&topic.name).copied();
     let if_empty = if topics.is_empty() && !client.retry(brokers)?.is_all_allowed {
         "no topics that you may describe; there may be others"
     } else {
         "no topics; create one with `chronik topic create NAME`"
     };
     let filled = mirror::filled(&mut client, &topics);
-    let mut list = view::topics::list(&topics, &size);
+    let mut list = view::topics::list(&topics, &count, &size);
     if !filled.is_empty() {
         list = list
             .field("mirror", "Mirror", Cell::Text, |topic| filled.get(&topic.name).map(|of| &*of.mirror))

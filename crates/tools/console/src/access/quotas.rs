@@ -1,8 +1,8 @@
 //! `/quotas`: the quotas of users, clients and addresses.
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, anyhow, bail};
 use chronik_admin::Quota;
-use chronik_admin::text::quota::KEYS;
+use chronik_admin::text::quota::{self, KEYS};
 use chronik_admin::view::{self, Cell};
 use maud::html;
 
@@ -47,11 +47,11 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
                 label { "Entity type" select name="kind" { @for kind in KINDS { option { (kind) } } } }
                 label { "Name" input name="name" placeholder="empty for the default" size="26"; }
                 label { "Quota" select name="key" { @for (key, words) in KEYS { option value=(key) title=(words) { (key) } } } }
-                label { "Limit" input name="value" type="number" min="0" step="any" required; }
+                label { "Limit" input name="value" placeholder="10MB, or a number" required; }
                 button.main { "Set" }
             }
         }
-        (command(visit, "quota set producer_byte_rate=1048576 --user alice"))
+        (command(visit, "quota set producer_byte_rate=10MB --user alice"))
     };
     Ok(Answer::Page(page::frame(visit, "Quotas", &body)))
 }
@@ -78,7 +78,8 @@ pub(crate) fn set(visit: &Visit) -> Result<Answer> {
     if !KINDS.contains(&kind) {
         bail!("{kind:?} cannot have quotas");
     }
-    let value: f64 = visit.number("value")?.context("the value is missing")?;
+    let (_, value) = quota::limit(&format!("{key}={}", visit.field("value")))
+        .map_err(|reason| anyhow!("The limit: {reason}"))?;
     let name = Some(visit.field("name")).filter(|name| !name.is_empty()).map(str::to_owned);
     visit.client().alter_quotas(&vec![(kind.to_owned(), name)], &[(key, Some(value))])?;
     Ok(Answer::Redirect("/quotas".to_owned()))

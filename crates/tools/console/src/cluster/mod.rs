@@ -88,8 +88,8 @@ fn render_finding(finding: &Finding, is_warning: bool) -> Markup {
     let title: String = letters.next().into_iter().flat_map(char::to_uppercase).chain(letters).collect();
     html! {
         section.trouble.warning[is_warning] {
-            h2 { @if let Some((_, path, name)) = section { a href=(path) { (name) } " · " (finding.text) } @else { (title) } }
-            @if !finding.why.is_empty() { p { (finding.why) "." } }
+            h2 { @if let Some((_, path, name)) = section { a href=(path) { (name) } " · " (with_code(&finding.text)) } @else { (with_code(&title)) } }
+            @if !finding.why.is_empty() { p { (with_code(&finding.why)) "." } }
             p.todo { strong { "What to do: " } (with_code(&finding.remedy)) "." }
         }
     }

@@ -17,7 +17,6 @@ pub(crate) mod write;
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, anyhow};
-use axum::http::StatusCode;
 use chronik_admin::group::Offsets;
 use chronik_admin::records::{From, Position, Span, positions};
 use chronik_admin::text::{format_error, time};
@@ -25,8 +24,8 @@ use chronik_admin::{Client, Error, Isolation, Topic};
 use chronik_registry::framing::Part;
 use maud::{Markup, html};
 
-use super::parts::{command, count, quoted};
-use super::topics::find;
+use super::parts::{command, count, quoted, with_code};
+use super::topics::{find, header};
 use super::visit::{Answer, Visit, link};
 use super::{page, response};
 pub(crate) use decode::{Content, Decoder};
@@ -230,29 +229,35 @@ fn write_next(positions: &[Position]) -> String {
 pub(crate) fn show(visit: &Visit) -> Result<Answer> {
     let mut client = visit.client();
     let mut wanted = Wanted::of(visit, &mut client)?;
-    match Filter::of(visit) {
-        Ok(filter) => wanted.filter = filter,
+    let content = Filter::of(visit).and_then(|filter| {
+        wanted.filter = filter;
+        let render = if wanted.is_search(visit) { begin_search } else { browse };
+        render(visit, &wanted, &mut client)
+    });
+    // The other tabs stay in reach if the visitor may not read, or a leader does not answer.
+    Ok(match content {
+        Ok(content) => Answer::Page(frame(visit, &wanted, &mut client, &content)),
         Err(error) => {
-            let problem = html! { p.bad role="alert" { (format_error(&error)) } };
-            return Ok(Answer::Other(response::html(
-                StatusCode::BAD_REQUEST,
-                frame(visit, &wanted, &problem),
-            )));
+            let problem = html! { p.bad role="alert" { (with_code(&format_error(&error))) } };
+            Answer::Other(response::html(
+                page::status_of(&error),
+                frame(visit, &wanted, &mut client, &problem),
+            ))
         }
-    }
-    if !wanted.is_search(visit) {
-        return Ok(Answer::Page(frame(visit, &wanted, &browse(visit, &wanted, &mut client)?)));
-    }
-    let (search, items) = wanted.search(visit, &mut client)?;
-    let content = html! {
+    })
+}
+
+/// Renders the first step of a search.
+fn begin_search(visit: &Visit, wanted: &Wanted, client: &mut Client) -> Result<Markup> {
+    let (search, items) = wanted.search(visit, client)?;
+    Ok(html! {
         p.quiet {
             span #progress aria-live="polite" { (search.progress(wanted.filter.failure())) }
             " " button #stop type="button" hidden { "Stop" }
         }
-        ol.records { (items) }
+        (view::list(&items))
         nav.pages #more { (search.next_page(visit)) }
-    };
-    Ok(Answer::Page(frame(visit, &wanted, &content)))
+    })
 }
 
 /// Answers the request for the next step of a search with what it finds, and with the new progress.
@@ -293,10 +298,10 @@ fn browse(visit: &Visit, wanted: &Wanted, client: &mut Client) -> Result<Markup>
             @else if found.is_empty() { "No records." }
             @else if is_newest { "Newest first." } @else { "Oldest first." }
         }
-        ol.records {
+        (view::list(&html! {
             @if is_live { (poller(visit, &places)) }
             @for record in &found { (view::row(visit, record)) }
-        }
+        }))
         @if let Some(before) = before.filter(|_| !is_live) {
             nav.pages { a href=(same(visit, "/records", &[("before", &before)])) rel="next" { "Older →" } }
         } @else if !is_over && !is_live { nav.pages { a href=(more) rel="next" { "Next →" } } }
@@ -304,16 +309,9 @@ fn browse(visit: &Visit, wanted: &Wanted, client: &mut Client) -> Result<Markup>
 }
 
 /// Renders the page around a list.
-fn frame(visit: &Visit, wanted: &Wanted, content: &Markup) -> Markup {
-    let name = &*wanted.topic.name;
-    let is_live = !visit.field("live").is_empty();
-    let live = same(visit, "/records", &[("live", if is_live { "" } else { "1" })]);
+fn frame(visit: &Visit, wanted: &Wanted, client: &mut Client, content: &Markup) -> Markup {
     let body = html! {
-        div.title {
-            h1 { a href=(link("/topic", &[("name", name)])) { (name) } " records" }
-            a.button href=(live) { @if is_live { "Stop" } @else { "Follow live" } }
-            @if !wanted.topic.is_internal { a.button href=(link("/records/write", &[("topic", name)])) { "Write a record…" } }
-        }
+        (header(visit, client, &wanted.topic))
         (form(visit, wanted))
         @if wanted.one.is_none() && wanted.topic.partitions.len() > PARTITIONS_MAX {
             p role="note" {
@@ -324,7 +322,7 @@ fn frame(visit: &Visit, wanted: &Wanted, content: &Markup) -> Markup {
         (content)
         (command(visit, &wanted.command(visit)))
     };
-    page::frame(visit, &format!("Records of {name}"), &body)
+    page::frame(visit, &wanted.topic.name, &body)
 }
 
 /// Answers a live page's poll with the new records and the element that triggers the next poll.
@@ -350,6 +348,8 @@ fn poller(visit: &Visit, places: &[Position]) -> Markup {
 fn form(visit: &Visit, wanted: &Wanted) -> Markup {
     let order =
         |value: &str, is_it: bool, text: &str| html! { option value=(value) selected[is_it] { (text) } };
+    let is_live = !visit.field("live").is_empty();
+    let live = same(visit, "/records", &[("live", if is_live { "" } else { "1" })]);
     html! {
         form.filter action="/records" role="search" {
             input type="hidden" name="topic" value=(wanted.topic.name);
@@ -378,6 +378,7 @@ fn form(visit: &Visit, wanted: &Wanted) -> Markup {
                 input name="where" value=(visit.field("where")) placeholder="value.total > 100 && value.due < \"2027-02\"" spellcheck="false";
             }
             button.main { "Read" }
+            a.button href=(live) { @if is_live { "Stop" } @else { "Follow live" } }
         }
     }
 }

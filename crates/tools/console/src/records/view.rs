@@ -20,6 +20,14 @@ const SHORT_CHARS: usize = 160;
 /// The bytes per row of a hex dump. A line of the list shows binary data of up to this length.
 const ROW_BYTES: usize = 16;
 
+/// Renders the list around its items, with the headings of its columns.
+pub(super) fn list(items: &Markup) -> Markup {
+    html! { div.listed {
+        div.headings { @for heading in ["Partition:offset", "Timestamp", "Key", "Value"] { span { (heading) } } }
+        ol.records { (items) }
+    } }
+}
+
 /// Renders an item of the list, which opens to the whole record.
 pub(super) fn row(visit: &Visit, record: &Found) -> Markup {
     html! {

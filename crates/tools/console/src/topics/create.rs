@@ -18,10 +18,12 @@ pub(crate) fn ask(visit: &Visit) -> Result<Answer> {
                 label { "Name" input name="name" required autofocus maxlength="249" pattern="[a-zA-Z0-9._\\-]+" title="Letters, digits, . _ -"; }
                 label { "Partitions" input name="partitions" type="number" min="1" placeholder="the brokers' default"; }
                 label { "Replication factor" input name="replication-factor" type="number" min="1" placeholder="the brokers' default"; }
-                label { "Settings, one per line" textarea name="settings" rows="3" cols="40" placeholder="retention.ms=86400000" {} }
+                label { "Settings, one per line; durations and sizes may have units"
+                    textarea name="settings" rows="3" cols="40" placeholder="retention.ms=7d\nretention.bytes=10GiB" {}
+                }
                 button.main { "Create" }
             }
-            (command(visit, "topic create NAME --partitions 6 --config retention.ms=86400000"))
+            (command(visit, "topic create NAME --partitions 6 --config retention.ms=7d"))
         }
     };
     Ok(Answer::Page(page::frame(visit, "New topic", &body)))
@@ -40,5 +42,5 @@ pub(crate) fn create(visit: &Visit) -> Result<Answer> {
         settings,
     };
     visit.client().create_topic(&topic, false)?;
-    Ok(Answer::Redirect(link("/topic", &[("name", &topic.name)])))
+    Ok(Answer::Redirect(link("/records", &[("topic", &topic.name)])))
 }

@@ -7,7 +7,7 @@ use maud::html;
 
 use super::show::{find, offsets, sizes};
 use crate::page;
-use crate::parts::{bytes, command, confirm_by_name, confirmed_name, count, counted, quoted};
+use crate::parts::{bytes, command, confirm_by_name, confirmed_name, count, counted, quoted, with_code};
 use crate::visit::{Answer, Visit, link};
 
 /// Shows what would be lost and asks for confirmation.
@@ -27,9 +27,9 @@ pub(crate) fn ask(visit: &Visit) -> Result<Answer> {
                 " bring its records and settings back."
             }
             @for warning in Schedule::concerning(&client, &[name]).iter().filter_map(|one| one.deletion_warning(&[name])) {
-                p.bad { (warning) "." }
+                p.bad { (with_code(&warning)) "." }
             }
-            @for table in Table::concerning(&client, &[name]) { p { "Note: " (table.deletion_warning()) "." } }
+            @for table in Table::concerning(&client, &[name]) { p { "Note: " (with_code(&table.deletion_warning())) "." } }
             (confirm_by_name(visit, "/topic/delete", name, "Delete topic"))
             p { a href=(link("/topic", &[("name", name)])) { "Cancel" } }
             (command(visit, &format!("topic delete {}", quoted(name))))

@@ -10,7 +10,7 @@ use maud::html;
 
 use super::show::{find, offsets};
 use crate::page;
-use crate::parts::{confirm_by_name, confirmed_name, count, counted};
+use crate::parts::{confirm_by_name, confirmed_name, count, counted, with_code};
 use crate::visit::{Answer, Visit, link};
 
 /// In DeleteRecords, this offset stands for the high watermark.
@@ -40,7 +40,7 @@ pub(crate) fn ask(visit: &Visit) -> Result<Answer> {
                 }
                 p { "The topic and its settings stay, and offsets continue from the end. Consumers that lag continue according to their auto.offset.reset." }
                 @for warning in Table::concerning(&client, &[name]).iter().filter_map(|one| one.trim_warning(doomed())) {
-                    p.bad { "Warning: " (warning) "." }
+                    p.bad { "Warning: " (with_code(&warning)) "." }
                 }
                 (confirm_by_name(visit, "/topic/empty", name, "Delete all records"))
             }
@@ -58,5 +58,5 @@ pub(crate) fn empty(visit: &Visit) -> Result<Answer> {
     let topic = client.topic(name, false)?;
     client
         .delete_records(&topic, &topic.partitions.iter().map(|one| (one.index, HIGH_WATERMARK)).collect())?;
-    Ok(Answer::Redirect(link("/topic", &[("name", name)])))
+    Ok(Answer::Redirect(link("/records", &[("topic", name)])))
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use chronik_admin::mirror::{self, MirroredTopic};
 use chronik_admin::schedule::TARGET_KEY;
-use chronik_admin::sizes::of_partitions;
+use chronik_admin::sizes::{of_partitions, records};
 use chronik_admin::table::MODE_KEY;
 use chronik_admin::view::{self, Cell};
 use chronik_admin::{Client, Topic};
@@ -30,16 +30,21 @@ pub(crate) fn list(visit: &Visit) -> Result<Answer> {
     topics
         .retain(|topic| (with_internal || !topic.is_internal) && topic.name.to_lowercase().contains(&wanted));
     let internal = topics.iter().filter(|topic| topic.is_internal).count();
-    // Only sorting by size needs the sizes of the topics on other pages.
+    // The figures of the topics on other pages are needed only to sort by them.
     let sizes = if visit.field("sort").ends_with("size") {
         OnceCell::from(of_partitions(&mut client, &topics))
     } else {
         OnceCell::new()
     };
     let size = |topic: &Topic| Some(sizes.get()?.get(&topic.name)?.values().sum::<u64>() as i64);
+    let counts = OnceCell::new();
+    if visit.field("sort").ends_with("records") {
+        counts.get_or_init(|| records(&mut client, &topics));
+    }
+    let count = |topic: &Topic| counts.get()?.get(&topic.name).copied();
     let mirrored: OnceCell<BTreeMap<String, MirroredTopic>> = OnceCell::new();
     let features: OnceCell<BTreeMap<String, Markup>> = OnceCell::new();
-    let table = Table::new(visit, "", view::topics::list(&topics, &size))
+    let table = Table::new(visit, "", view::topics::list(&topics, &count, &size))
         .draw("Topic", |topic| {
             html! {
                 a id={ "to-" (topic.name) } href=(link("/topic", &[("name", &topic.name)])) { (topic.name) }
@@ -58,6 +63,7 @@ pub(crate) fn list(visit: &Visit) -> Result<Answer> {
         .page("topic");
     let shown: Vec<Topic> = table.shown.iter().map(|at| topics[*at].clone()).collect();
     sizes.get_or_init(|| of_partitions(&mut client, &shown));
+    counts.get_or_init(|| records(&mut client, &shown));
     mirrored.get_or_init(|| mirror::filled(&mut client, &shown));
     features.get_or_init(|| feature_marks(&mut client, &shown));
     let body = html! {

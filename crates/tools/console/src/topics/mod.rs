@@ -7,6 +7,7 @@ pub(crate) mod empty;
 pub(crate) mod list;
 pub(crate) mod set;
 pub(crate) mod show;
+mod tabs;
 mod tiering;
 mod traffic;
 
@@ -14,6 +15,7 @@ use chronik_admin::Topic;
 use chronik_admin::health::Trouble;
 
 pub(crate) use show::find;
+pub(crate) use tabs::header;
 
 use super::parts::State;
 

@@ -2,13 +2,15 @@
 
 use anyhow::{Context, Result};
 use chronik_admin::retention::Loss;
+use chronik_admin::text::{Unit, with_unit, without_unit};
 use chronik_admin::{Owner, Source};
 use chronik_config::{Scope, find as find_key};
 use maud::html;
 
+use super::tabs::settings_of;
 use crate::page;
-use crate::parts::{command, confirm, quoted, topic_link};
-use crate::visit::{Answer, Visit, link};
+use crate::parts::{command, confirm, quoted, topic_link, with_code};
+use crate::visit::{Answer, Visit};
 
 /// Renders the setting's documentation and a form for its value.
 pub(crate) fn ask(visit: &Visit) -> Result<Answer> {
@@ -19,17 +21,23 @@ pub(crate) fn ask(visit: &Visit) -> Result<Answer> {
     let setting = setting.with_context(|| format!("topics have no setting {key:?}"))?;
     let known = find_key(Scope::Topic, key);
     let value = setting.value.as_deref().unwrap_or_default();
+    let value = &with_unit(key, value).unwrap_or_else(|| value.to_owned());
+    let label = match Unit::of(key) {
+        Some(Unit::Milliseconds) => "Duration, such as 30s, 12h or 7d; a plain number means milliseconds",
+        Some(Unit::Bytes) => "Size, such as 500kB or 2GiB; a plain number means bytes",
+        None => "Value",
+    };
     let topic = quoted(name);
     let body = html! {
         section.narrow.card {
             h1 { code { (key) } }
-            p { "Topic " (topic_link(name)) ". " @if let Some(known) = known { (known.doc) } }
+            p { "Topic " (topic_link(name)) ". " @if let Some(known) = known { (with_code(known.doc)) } }
             p.quiet { "This takes effect at once. You are asked first if it shortens retention or switches compaction on." }
             form method="post" action="/topic/set" {
                 input type="hidden" name="token" value=(visit.token());
                 input type="hidden" name="name" value=(name);
                 input type="hidden" name="key" value=(key);
-                label { "Value" input name="value" value=(value) size="40" autofocus; }
+                label { (label) input name="value" value=(value) size="40" autofocus; }
                 button.main { "Set" }
             }
             @if setting.source == Source::Topic {
@@ -46,7 +54,7 @@ pub(crate) fn ask(visit: &Visit) -> Result<Answer> {
 pub(crate) fn set(visit: &Visit) -> Result<Answer> {
     let name = visit.field("name");
     let key = visit.field("key");
-    let value = visit.field("unset").is_empty().then(|| visit.field("value").to_owned());
+    let value = visit.field("unset").is_empty().then(|| without_unit(key, visit.field("value")));
     let mut client = visit.client();
     let owner = Owner::Topic(name.to_owned());
     let changes = vec![(key.to_owned(), value)];
@@ -56,7 +64,7 @@ pub(crate) fn set(visit: &Visit) -> Result<Answer> {
         return Ok(ask_about(visit, &loss));
     }
     client.alter_settings(&[(owner, changes)])?;
-    Ok(Answer::Redirect(link("/topic", &[("name", name)])))
+    Ok(Answer::Redirect(settings_of(name)))
 }
 
 fn ask_about(visit: &Visit, loss: &Loss) -> Answer {
@@ -64,14 +72,14 @@ fn ask_about(visit: &Visit, loss: &Loss) -> Answer {
     let body = html! {
         section.narrow.card {
             h1 { "Change " code { (key) } "?" }
-            p.bad { (loss.to_string()) " This cannot be undone." }
+            p.bad { (with_code(&loss.to_string())) " This cannot be undone." }
             form method="post" action="/topic/set" {
                 input type="hidden" name="token" value=(visit.token());
                 @for field in ["name", "key", "value", "unset"] { input type="hidden" name=(field) value=(visit.field(field)); }
                 label { "Type the topic's name to confirm" input name="sure" required autocomplete="off" autofocus; }
                 button.danger { "Change the setting" }
             }
-            p { a href=(link("/topic", &[("name", visit.field("name"))])) { "Cancel" } }
+            p { a href=(settings_of(visit.field("name"))) { "Cancel" } }
         }
     };
     Answer::Page(page::frame(visit, key, &body))

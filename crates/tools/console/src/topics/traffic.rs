@@ -1,4 +1,4 @@
-//! The part of `/topic` about its clients: the groups that consume it, and the producers that write to it.
+//! The tabs about a topic's clients: the groups that consume it, and the producers that write to it.
 //!
 //! Kafka's protocol names only idempotent and transactional producers, and only by their ids. A producer's rate is the
 //! growth of its sequence numbers.
@@ -37,7 +37,7 @@ pub(super) fn consumers(visit: &Visit, client: &mut Client, topic: &Topic) -> Ma
     let lag = |listed: &Listed| Lag::by_topic(&listed.group, totals.get(&listed.group)?).pop();
     let rows: Vec<_> =
         groups.iter().filter_map(|listed| Some(GroupLag { listed, lag: lag(listed)? })).collect();
-    let table = groups::table(visit, "groups-", &rows).short().page("-lag");
+    let table = groups::table(visit, "groups-", &rows).page("-lag");
     html! { section { h2 { "Consumer groups" }
         (table.filter("Group or state"))
         @if rows.is_empty() { p.quiet { "No group that you may describe has committed offsets for this topic." } }
@@ -109,7 +109,6 @@ pub(super) fn producers(visit: &Visit, client: &mut Client, topic: &Topic) -> Ma
         .draw("Last record", |producer| html! {
             @if producer.last_timestamp > 0 { (time::age(Millis(producer.last_timestamp), clock::now())) " ago" } @else { (unknown()) }
         })
-        .short()
         .page("-last-record");
     html! { section { h2 { "Producers" }
         (table.filter("Transactional id"))

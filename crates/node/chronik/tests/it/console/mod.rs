@@ -97,26 +97,28 @@ fn a_topic_is_made_read_changed_and_deleted() {
     visitor.see("/topics").says("No topics found");
     visitor.see("/topics/new");
     visitor
-        .send("/topics/new", "name=orders&partitions=2&replication-factor=&settings=retention.ms%3D1000000")
-        .says("1000000");
+        .send("/topics/new", "name=orders&partitions=2&replication-factor=&settings=retention.ms%3D1000s")
+        .says("No records");
     node.run(&["produce", "orders", "--key-separator", ":"], "alice:{\"a\": 1}\nbob:<b>bold</b>\n");
     visitor.see("/topics?q=ORD").says("/topic?name=orders");
+    visitor.see("/topic/partitions?topic=orders").says("Records</dt><dd>2</dd>");
     let page = visitor.see("/records?topic=orders");
     page.says("&lt;b&gt;bold&lt;/b&gt;");
     assert!(!page.body.contains("<b>bold"), "what is in a record is never part of the page");
     visitor.see("/records?topic=orders&key=alice").says("1 found among 2");
     visitor.see("/records?topic=orders&from=oldest&text=bold").says("1 found among 2");
-    visitor.see("/topic/set?name=orders&key=retention.ms");
+    visitor.see("/topic/set?name=orders&key=retention.ms").says(r#"value="1000s""#);
     visitor.send("/topic/set", "name=orders&key=retention.ms&value=999999").says("of 2 records");
-    visitor.see("/topic?name=orders").says("1000000");
+    visitor.see("/topic/settings?topic=orders").says("1000000");
     visitor.send("/topic/set", "name=orders&key=retention.ms&value=999999&sure=orders");
-    visitor.see("/topic?name=orders").says("999999");
+    visitor.see("/topic/settings?topic=orders").says("999999");
+    visitor.send("/topic/set", "name=orders&key=retention.ms&value=2d").says("172800000");
     let page = visitor.send("/topic/set", "name=orders&key=retention.ms&unset=1");
-    assert!(!page.body.contains("999999"), "{}", page.body);
+    assert!(!page.body.contains("172800000"), "{}", page.body);
     visitor.see("/topic/delete?name=orders").says("about <strong>2 records");
     let answer = visitor.send("/topic/delete", "name=orders&sure=order");
     assert_eq!(answer.status, 400);
-    visitor.see("/topic?name=orders");
+    visitor.see("/topic/producers?topic=orders");
     visitor.send("/topic/delete", "name=orders&sure=orders").says("No topics found");
     assert_eq!(visitor.ask("GET", "/topic?name=orders", &[], "").status, 404);
     // The change feed is written in the background.
@@ -220,7 +222,7 @@ fn groups_are_sorted_by_lag_and_reset_by_partition() {
             .map(|rest| rest[..rest.find('"').unwrap()].to_owned())
             .collect::<Vec<_>>()
     };
-    for path in ["/groups", "/groups?by=topic", "/groups?sort=-group", "/topic?name=orders"] {
+    for path in ["/groups", "/groups?by=topic", "/groups?sort=-group", "/topic/consumers?topic=orders"] {
         assert_eq!(groups(path), ["billing", "audit"], "{path}");
     }
     assert_eq!(groups("/groups?sort=lag"), ["audit", "billing"]);
@@ -528,7 +530,7 @@ fn pages_and_commands_handle_more_partitions_than_one_request_takes() {
 
     let mut visitor = Visitor::of(&node);
     for (path, words) in [
-        ("/topic?name=wide-b&page=100".to_owned(), "partition=5000"),
+        ("/topic/partitions?topic=wide-b&page=100".to_owned(), "partition=5000"),
         (format!("/group?id={group}"), "page=1"),
         (format!("/group/reset?id={group}&to=latest"), "<strong>1</strong> skipped"),
         ("/records?topic=wide-b".to_owned(), "Only the first"),
