@@ -16,11 +16,12 @@ pytest.register_assert_rewrite("harness", "auth", "compat", "distance", "faults"
                                "scale", "schemas", "ship", "soak", "tables", "tiered", "volumes")
 
 from harness import install, proc  # noqa: E402
-from harness.options import options, sized  # noqa: E402
+from harness.options import options, shortened, sized  # noqa: E402
 
 # Parallel runs start these suites first, so that no worker ends long after the others.
 SLOWEST_FIRST = ["franz-go", "console", "kafka-tools", "transactions", "security", "chaos", "streams", "takeover",
                  "dev-chaos", "origins", "security-cluster", "groups", "testing", "quickstart", "replication"]
+LONG_SLOWEST_FIRST = ["librdkafka-groups", "librdkafka", "librdkafka-secured", "librdkafka-access"]
 SECONDS = collections.defaultdict(lambda: [0.0, 0.0])
 CPU_MARK = pytest.StashKey[float]()
 
@@ -31,6 +32,8 @@ def suite_name(node_id):
 
 def pytest_addoption(parser):
     parser.addoption("--long", action="store_true", help="run the long form")
+    parser.addoption("--gate", choices=("shared", "timed"), help="one part of the long form, as the gate runs it")
+    parser.addoption("--suites", action="store_true", help="only print the names of the selected suites")
     parser.addoption("--broker", default="chronik", help="chronik, kafka or HOST:PORT")
     parser.addoption("--seed", type=int, help="seed of all random choices (default: 1, random in the long form)")
     parser.addoption("--keep", action="store_true", help="keep the brokers' directories")
@@ -45,7 +48,7 @@ def pytest_addoption(parser):
 
 def pytest_configure(config):
     chosen = config.option
-    options.long, options.keep = chosen.long, chosen.keep
+    options.long, options.gate, options.keep = chosen.long, bool(chosen.gate), chosen.keep
     options.kind, options.remote = ("remote", chosen.broker) if ":" in chosen.broker else (chosen.broker, "")
     if options.kind not in ("chronik", "kafka", "remote"):
         raise pytest.UsageError("--broker must be chronik, kafka or HOST:PORT")
@@ -58,7 +61,7 @@ def pytest_configure(config):
             os.environ["CHRONIK_BIN"] = str(install.chronik_binary())
     options.seed = int(os.environ["CHRONIK_SEED"])
     # The limit includes the installation of the tools that a test is the first to use.
-    chosen.timeout = chosen.timeout or sized(900, 3 * 3600)
+    chosen.timeout = chosen.timeout or sized(900, shortened(3 * 3600, 1800))
 
 
 def pytest_report_header():
@@ -68,11 +71,21 @@ def pytest_report_header():
 def pytest_collection_modifyitems(config, items):
     def is_selected(item):
         markers = {marker.name for marker in item.iter_markers()}
+        if options.gate and ("benchmark" in markers or ("timed" in markers) != (config.option.gate == "timed")):
+            return False
         return (options.long or "long" not in markers) and (options.kind == "chronik" or "chronik_only" not in markers)
 
     config.hook.pytest_deselected(items=[item for item in items if not is_selected(item)])
-    rank = {name: at for at, name in enumerate(SLOWEST_FIRST)}
+    rank = {name: at for at, name in enumerate(sized(SLOWEST_FIRST, LONG_SLOWEST_FIRST))}
     items[:] = sorted(filter(is_selected, items), key=lambda item: rank.get(suite_name(item.nodeid), len(rank)))
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_finish(session):
+    if session.config.option.suites and not session.testsfailed:
+        print(*dict.fromkeys(suite_name(item.nodeid) for item in session.items), sep="\n")
+        # pytest would go on to list each file.
+        session.items.clear()
 
 
 def pytest_runtest_setup(item):

@@ -12,9 +12,10 @@ from auth.provider import CLIENT, SCOPE, SECRET, Endpoint, Provider
 from harness import client, load, proc, transactions
 from harness.asserts import assert_contains
 from harness.brokers import NODES, STORES, write_properties
-from harness.options import options, sized
+from harness.options import options, shortened, sized
 from harness.tools import chronik
 
+pytestmark = pytest.mark.search
 PACKAGE = "org.apache.kafka.common.security"
 USER = 'username="node" password="nodes"'
 
@@ -138,7 +139,7 @@ def test_rolling_change_to_sasl_ssl_then_new_users_and_certificates(servers, vot
     if options.long and options.kind == "chronik":
         check_load_reports(cluster)
     check_new_users(cluster, sized(20, 200))
-    for turn in range(sized(3, 100)):
+    for turn in range(sized(3, shortened(100, 15))):
         renew_certificates(cluster, ("keytool.p12", "openssl.p12")[turn % 2])
     writer.stop()
     load.verify(cluster.bootstrap, topic, [writer])

@@ -12,11 +12,12 @@ from harness.asserts import assert_contains, assert_same
 from harness.brokers import REPLICATED
 from harness.client import create_topic, read_committed, unique
 from harness.load import wait_for_progress
-from harness.options import sized
+from harness.options import shortened, sized
 from harness.tools import chronik, run_tool
 
+pytestmark = pytest.mark.search
 PROPERTIES = {"transaction.abort.timed.out.transaction.cleanup.interval.ms": 500}
-KILLS = sized(3, 30)
+KILLS = sized(3, shortened(30, 10))
 
 
 @pytest.fixture(scope="module")

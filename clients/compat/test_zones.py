@@ -95,6 +95,7 @@ def arrivals(reader):
 
 
 @pytest.mark.parametrize("library", short_form(READERS, "librdkafka"))
+@pytest.mark.timed
 def test_consumer_without_a_rack_reads_in_its_zone_and_goes_on_when_its_follower_falls_behind(servers, library):
     program, zones = READERS[library](), Zones(servers)
     # No broker is in the second reader's rack, so it stays with the leaders.

@@ -9,10 +9,11 @@ from distance.rows import COASTS, Build, Run
 from faults.probe import Probe
 from harness import client, load
 from harness.brokers import NODES
+from harness.options import shortened
 
-pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.chronik_only]
+pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.chronik_only, pytest.mark.timed, pytest.mark.search]
 
-STEADY_SECONDS, FAILOVER_SECONDS_MAX = 300, 5
+STEADY_SECONDS, FAILOVER_SECONDS_MAX = shortened(300, 45), 5
 # CUBIC gets about 1.5 MB/s through such a connection. Close to that, a pause is mostly the time to copy its backlog.
 RECORDS_PER_SECOND, RECORD_BYTES = 2000, 250
 
@@ -42,7 +43,7 @@ class Loaded:
         load.verify(self.cluster.bootstrap, self.topic, [self.writer])
 
 
-def test_no_leader_changes_in_five_minutes(servers):
+def test_no_leader_changes_under_load(servers):
     loaded = Loaded(servers)
     before, end = loaded.leaders(), time.monotonic() + STEADY_SECONDS
     while time.monotonic() < end:

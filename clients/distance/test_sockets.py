@@ -125,6 +125,7 @@ def wait_for_doctor(run, host, cluster, text):
 @pytest.mark.parametrize(("links", "settings", "limit"), [
     (REGIONS, SAMPLE, "a TCP window"), (REGIONS, {"replica.socket.receive.buffer.bytes": 65_536}, "a TCP window"),
     (Links(20, 10), {}, "the link")])
+@pytest.mark.timed
 def test_doctor_names_the_limit_of_replication_only_when_it_is_reached(servers, links, settings, limit):
     run = Run(servers, Build(settings=settings))
     leader, cluster, topic = at_leader(run, links)
@@ -145,6 +146,7 @@ def test_doctor_names_the_limit_of_replication_only_when_it_is_reached(servers, 
 
 @pytest.mark.long
 @pytest.mark.root
+@pytest.mark.timed
 def test_doctor_names_the_window_of_a_mirrors_source(servers):
     run = Run(servers, Build())
     source, copy = two_sites(run, Build(settings=SAMPLE))
@@ -154,6 +156,7 @@ def test_doctor_names_the_window_of_a_mirrors_source(servers):
 
 @pytest.mark.long
 @pytest.mark.root
+@pytest.mark.timed
 def test_doctor_sees_consumers_fill_a_link_and_its_remedy_works(servers):
     run = Run(servers, Build())
     run.connect(3, NARROW)

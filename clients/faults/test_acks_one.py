@@ -16,9 +16,9 @@ from faults import leader_changes
 from faults.isolated import NetworkedCluster
 from harness import client, load, protocol
 from harness.brokers import NODES, REPLICATED
-from harness.options import options
+from harness.options import options, shortened
 
-pytestmark = [pytest.mark.long, pytest.mark.root]
+pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.timed, pytest.mark.search]
 SESSION_SECONDS = 9
 PRODUCERS_PER_PARTITION = 2
 Ack = collections.namedtuple("Ack", "value sent at")
@@ -87,7 +87,7 @@ def workload(servers):
 
 
 # An election or a move changes three leaders, and a restart two.
-@pytest.mark.parametrize(("fault", "times"), [("elect", 40), ("move", 15), ("restart", 18)])
+@pytest.mark.parametrize(("fault", "times"), [*zip(["elect", "move", "restart"], shortened([40, 15, 18], [10, 3, 3]))])
 def test_planned_changes_of_leader_lose_nothing(workload, fault, times):
     for turn in range(times):
         workload.disturb(getattr(leader_changes, fault), turn)
@@ -102,7 +102,7 @@ def test_a_leader_that_wakes_up_loses_nothing_that_it_then_acknowledges(workload
         leader_changes.recover(cluster, after=leader_changes.PAUSE_SECONDS)
 
     pauses = []
-    for turn in range(int(os.environ.get("CHRONIK_KILLS", 20))):
+    for turn in range(int(os.environ.get("CHRONIK_KILLS", shortened(20, 3)))):
         workload.disturb(pause, turn)
     lost = workload.lost()
     print(f"{sum(ack.at - ack.sent > 1 for ack in lost)} of them were on their way during a whole pause")

@@ -14,10 +14,11 @@ import pytest
 from faults.chaos import Chaos, Checks
 from faults.kinds import FAULTS
 from harness import history
-from harness.options import sized
+from harness.options import shortened, sized
 
+pytestmark = pytest.mark.search
 SHORT_FORM = ("Kill", "PowerOfAll", "PauseShort", "FullDisk", "CutOff")
-SECONDS = float(os.environ.get("CHRONIK_CHAOS_SECONDS", sized(0, 3600)))
+SECONDS = float(os.environ.get("CHRONIK_CHAOS_SECONDS", sized(0, shortened(3600, 120))))
 
 
 @pytest.fixture(scope="module")

@@ -11,9 +11,10 @@ import pytest
 from faults.connect_worker import BROKER_PROPERTIES, SECONDS_MAX, lines_connector, put_connector, start_worker
 from harness import client, load
 from harness.asserts import assert_same
+from harness.options import shortened
 from harness.proc import wait_until
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.search]
 
 
 class Appender(load.Background):
@@ -55,7 +56,7 @@ def test_each_line_is_copied_once(servers, rng):
     appender, consumer = Appender(servers, files), client.consumer(cluster.bootstrap)
     put_connector(workers[0], "lines", {"connector.class": "Lines", "tasks.max": "2", "topic": topic,
                                         "files": ",".join(map(str, files))})
-    for _ in range(int(os.environ.get("CHRONIK_KILLS", 10))):
+    for _ in range(int(os.environ.get("CHRONIK_KILLS", shortened(10, 4)))):
         wait_for_more()
         for victim in rng.sample([rng.choice(workers), cluster.nodes[rng.randint(1, 3)]], 2):
             time.sleep(rng.uniform(0, 2))

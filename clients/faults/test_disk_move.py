@@ -18,12 +18,13 @@ import pytest
 from harness import load, proc
 from harness.asserts import assert_contains
 from harness.client import ask_any, create_topic, produce
-from harness.options import options, sized
+from harness.options import options, shortened, sized
 from harness.tools import chronik
 
+pytestmark = pytest.mark.search
 INVALID_REPLICA_ASSIGNMENT = 39
 RATE = "replica.alter.log.dirs.io.max.bytes.per.second"
-MEGABYTES = int(os.environ.get("CHRONIK_MOVE_MB", sized(8, 2000)))
+MEGABYTES = int(os.environ.get("CHRONIK_MOVE_MB", sized(8, shortened(2000, 300))))
 RECORD_BYTES = 100_000
 
 
@@ -99,6 +100,7 @@ class Disks:
         load.verify(self.broker.bootstrap, self.topic, self.writers)
 
 
+@pytest.mark.timed
 def test_kafkas_tools_move_replicas_while_the_broker_is_killed(servers, rng):
     disks = Disks(servers, MEGABYTES, properties=sized({"log.segment.bytes": 1 << 20}, {}))
     broker, writer, total = disks.broker, disks.start_load(), disks.bytes_in(disks.first)
@@ -211,6 +213,7 @@ def test_kafka_and_chronik_finish_each_others_moves(servers):
 
 @pytest.mark.long
 @pytest.mark.chronik_only
+@pytest.mark.benchmark
 def test_time_and_cpu_beside_kafka(servers):
     for kind in ("chronik", "kafka"):
         disks = Disks(servers, MEGABYTES, kind)

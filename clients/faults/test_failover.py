@@ -11,8 +11,10 @@ from confluent_kafka import KafkaError, KafkaException, TopicCollection
 from confluent_kafka.admin import NewTopic
 
 from harness import client, load
-from harness.options import sized
+from harness.options import shortened, sized
 from harness.proc import free_ports, wait_until
+
+pytestmark = pytest.mark.search
 
 
 class Creator(load.Background):
@@ -40,7 +42,7 @@ class Creator(load.Background):
 def test_every_acknowledged_topic_exists_on_all_brokers(servers):
     cluster, gaps = servers.cluster(brokers=(4, 5)).start(), []
     creators = [Creator(servers, cluster.nodes[id_].bootstrap) for id_ in (4, 5, 4)]
-    for _ in range(int(os.environ.get("CHRONIK_KILLS", sized(3, 50)))):
+    for _ in range(int(os.environ.get("CHRONIK_KILLS", sized(3, shortened(50, 10))))):
         for _ in range(4):
             load.wait_for_progress(creators)
         victim, killed = cluster.nodes[cluster.leader()], time.monotonic()

@@ -18,9 +18,9 @@ from faults.probe import Probe, describe
 from harness import client, load, proc
 from harness.brokers import NODES
 from harness.marks import short_form
-from harness.options import options, sized
+from harness.options import options, shortened, sized
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.root, pytest.mark.timed, pytest.mark.search]
 KAFKAS_TIMEOUTS = {"broker.session.timeout.ms": 300_000, "replica.lag.time.max.ms": 300_000}
 FAULTS = {
     "hanging disk": lambda cluster, victim: cluster.disks[victim].hang(),
@@ -89,7 +89,7 @@ def test_no_leader_changes_while_processors_and_disks_are_busy(servers, cluster,
     commands = [[sys.executable, "-c", "while True: pass"]] * (2 * os.cpu_count())
     commands += [["sh", "-c", write, cluster.disks[id_].filler] for id_ in NODES]
     hogs = [servers.program("hog", command) for command in commands]
-    acks = rate(probes, float(os.environ.get("CHRONIK_BUSY_SECONDS", 600)))
+    acks = rate(probes, float(os.environ.get("CHRONIK_BUSY_SECONDS", shortened(600, 30))))
     print(f"{acks:.0f} acks/s, longest pause {max(probe.take_longest_gap() for probe in probes):.2f} s")
     for hog in hogs:
         hog.kill()

@@ -19,10 +19,11 @@ from faults import histories, leader_changes
 from faults.isolated import NetworkedCluster
 from harness import client, install, load, proc
 from harness.brokers import NODES, REPLICATED
-from harness.options import options
+from harness.options import options, shortened
 
-pytestmark = [pytest.mark.long, pytest.mark.root]
-FAULTS = os.environ.get("CHRONIK_FAULTS", "elect=10,restart=3,pause=3,cut=3,kill=3")
+pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.search]
+FAULTS = os.environ.get("CHRONIK_FAULTS", shortened("elect=10,restart=3,pause=3,cut=3,kill=3",
+                                                    "elect=3,restart=1,pause=1,cut=1,kill=1"))
 PROPERTIES = {**REPLICATED, "offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 3}
 # This one can hang for minutes after a broker has stopped, with Kafka too.
 MAY_HANG = {"kafka-python transactional"}
@@ -68,6 +69,7 @@ def report(table):
         print("Worse than Kafka:", *histories.worse(table.cells, json.loads(kafkas.read_text())), sep="\n")
 
 
+@pytest.mark.timed
 def test_what_clients_are_told_is_true(servers, cluster):
     commands = {name: command() for name, command in histories.CLIENTS.items()}
     topics = [NewTopic(f"{name}-{role}", histories.PARTITIONS, 3) for name in commands for role in histories.WRITERS]
@@ -134,7 +136,7 @@ def test_librdkafka_keeps_its_order_while_its_threads_race(servers, cluster):
     topic = client.create_topic(cluster.bootstrap, "race", RACE_PARTITIONS + 1, replicas=3)
     client.wait_in_sync(cluster)
     racers = [Racer(servers, cluster.bootstrap, topic, count) for count in (8, 8, 8, 30)]
-    for _ in range(int(os.environ.get("CHRONIK_KILLS", 300))):
+    for _ in range(int(os.environ.get("CHRONIK_KILLS", shortened(300, 60)))):
         leader_changes.elect(cluster)
         time.sleep(0.3)
     for racer in racers:

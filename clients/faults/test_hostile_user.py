@@ -25,13 +25,13 @@ from faults.hostile_groups import User
 from faults.hostile_topics import LISTENER, STEP_SECONDS, USER, error_codes
 from harness import client, proc, shares
 from harness.brokers import AUTHORIZER, NODES, REPLICATED
-from harness.options import options, sized
+from harness.options import options, shortened, sized
 from harness.protocol import Connection
 from harness.registry import Registry
 from tiered import tiering
 
-pytestmark = pytest.mark.chronik_only
-SECONDS = float(os.environ.get("CHRONIK_HOSTILE_SECONDS", sized(6, 600)))
+pytestmark = [pytest.mark.chronik_only, pytest.mark.timed, pytest.mark.search]
+SECONDS = float(os.environ.get("CHRONIK_HOSTILE_SECONDS", sized(6, shortened(600, 90))))
 THREADS = 3
 # The budget of the services, 256 MiB beside it, and `queued.max.request.bytes`.
 MEMORY_MIB_MAX = 512 + 256 + 256

@@ -3,9 +3,13 @@
 import os
 import time
 
+import pytest
+
 from harness import load
 from harness.client import create_topic
-from harness.options import sized
+from harness.options import shortened, sized
+
+pytestmark = pytest.mark.search
 
 
 def test_no_record_is_lost_or_duplicated(servers, rng):
@@ -16,7 +20,7 @@ def test_no_record_is_lost_or_duplicated(servers, rng):
                for number in range(2)]
     load.wait_for_progress(writers)
     starts, gaps = [], []
-    for kill in range(int(os.environ.get("CHRONIK_KILLS", sized(3, 50)))):
+    for kill in range(int(os.environ.get("CHRONIK_KILLS", sized(3, shortened(50, 10))))):
         time.sleep(rng.uniform(0, sized(3, 1)))
         broker.kill()
         if kill % 4 == 1:

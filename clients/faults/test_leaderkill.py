@@ -7,10 +7,13 @@ is the cluster's. CHRONIK_BACKOFFS=default uses librdkafka's own back-offs inste
 import os
 import time
 
+import pytest
+
 from harness import client, load
-from harness.options import sized
+from harness.options import shortened, sized
 from harness.proc import wait_until
 
+pytestmark = pytest.mark.search
 # librdkafka waits up to 12 s before it reconnects to a broker that it could not reach, such as the previous victim.
 RECONNECT_SECONDS = 12.5
 
@@ -22,7 +25,7 @@ def test_no_record_is_lost_or_duplicated(servers, rng):
     writers = [load.Writer(servers, cluster.bootstrap, load.partitions(topic), number, rate=sized(3_000, None),
                            config={} if default_backoffs else None) for number in range(2)]
     gaps = []
-    for _ in range(int(os.environ.get("CHRONIK_KILLS", sized(3, 50)))):
+    for _ in range(int(os.environ.get("CHRONIK_KILLS", sized(3, shortened(50, 10))))):
         client.wait_in_sync(cluster)
         load.wait_for_progress(writers)
         time.sleep(default_backoffs * RECONNECT_SECONDS + rng.uniform(0.2, 1.0))

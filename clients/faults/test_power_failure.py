@@ -7,14 +7,15 @@ import pytest
 
 from faults.chaos import Chaos, Checks
 from faults.kinds import FAULTS
+from harness.options import shortened
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.search]
 
 
 @pytest.fixture(scope="module")
 def chaos(module_servers):
     made = Chaos(module_servers)
-    for _ in range(30):
+    for _ in range(shortened(30, 8)):
         made.play([FAULTS["PowerOfAll"]])
     return made.finish()
 

@@ -19,12 +19,12 @@ from faults.http_generator import HttpGenerator
 from faults.request_generator import TOPICS, Generator
 from harness import proc
 from harness.brokers import AUTHORIZER, receive
-from harness.options import options, sized
+from harness.options import options, shortened, sized
 from harness.protocol import APIS, Connection, decode, frame
 from harness.registry import Registry
 
-pytestmark = pytest.mark.chronik_only
-SECONDS = float(os.environ.get("CHRONIK_RANDOM_SECONDS", sized(5, 60)))
+pytestmark = [pytest.mark.chronik_only, pytest.mark.timed, pytest.mark.search]
+SECONDS = float(os.environ.get("CHRONIK_RANDOM_SECONDS", sized(5, shortened(60, 15))))
 USERS = 'x.PlainLoginModule required user_stranger="stranger" user_root="root";'
 PROPERTIES = {
     **AUTHORIZER, "super.users": "User:ANONYMOUS;User:root", "controller.listener.names": "CONTROLLER,ADMIN",

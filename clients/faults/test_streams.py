@@ -10,10 +10,11 @@ from confluent_kafka.admin import NewTopic
 
 from harness import client, install
 from harness.brokers import REPLICATED, write_properties
-from harness.options import options, sized
+from harness.options import options, shortened, sized
 from harness.proc import eventually, wait_until
 from harness.protocol import Connection
 
+pytestmark = pytest.mark.search
 STREAMS_GROUPS = {
     "group.streams.min.session.timeout.ms": 6000, "group.streams.session.timeout.ms": 6000,
     "group.streams.min.heartbeat.interval.ms": 500, "group.streams.heartbeat.interval.ms": 500,
@@ -21,7 +22,7 @@ STREAMS_GROUPS = {
     "transaction.abort.timed.out.transaction.cleanup.interval.ms": 1000,
 }
 PROPERTIES = {**REPLICATED, **STREAMS_GROUPS, "group.streams.rack.aware.assignment.tags": "zone"}
-SECONDS = float(os.environ.get("CHRONIK_STREAMS_SECONDS", sized(0, 1800)))
+SECONDS = float(os.environ.get("CHRONIK_STREAMS_SECONDS", sized(0, shortened(1800, 60))))
 
 
 @pytest.fixture

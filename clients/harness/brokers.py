@@ -136,8 +136,8 @@ class Broker(proc.Program):
             java = install.java_of_release(self.release, "kafka.Kafka", config, jvm=self.java_options)
             self.command = [*self.prefix, *java]
         else:
-            # The long form compares performance, so there Kafka gets its usual collector and compiler.
-            jvm = ["-XX:+UseG1GC"] if options.long else install.jvm_options()
+            # Benchmarks compare performance, so there Kafka gets its usual collector and compiler.
+            jvm = ["-XX:+UseG1GC"] if options.long and not options.gate else install.jvm_options()
             self.command = [*self.prefix, "env", f"KAFKA_HEAP_OPTS=-Xms{sized(256, 512)}m -Xmx1g",
                             f"KAFKA_JVM_PERFORMANCE_OPTS={' '.join([*jvm, *self.java_options])}",
                             install.kafka_home() / "bin/kafka-server-start.sh", config]

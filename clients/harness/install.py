@@ -86,12 +86,12 @@ def apt(command, *packages):
     """Returns the path of `command`, after installing these Debian packages if it is missing."""
     with _lock(f"apt-{command}"):
         if not shutil.which(command):
-            _apt_install(packages)
+            apt_install(packages)
     assert shutil.which(command), f"{command} is missing after installing {packages}"
     return shutil.which(command)
 
 
-def _apt_install(packages):
+def apt_install(packages):
     assert os.geteuid() == 0, f"install the Debian packages {' '.join(packages)}, or run as root"
     with _lock("apt"), _no_services():
         _apt_update()
@@ -340,7 +340,7 @@ def python():
             venv.create(folder, with_pip=True, symlinks=True)
         except (Exception, SystemExit):
             # Debian ships ensurepip in a package of its own.
-            _apt_install(["python3-venv"])
+            apt_install(["python3-venv"])
             venv.create(folder, with_pip=True, symlinks=True)
         _run([folder / "bin/pip", "install", "-q", "--no-compile", "-r", requirements])
 
@@ -376,7 +376,7 @@ def kerberos():
 
     with _lock("apt-kerberos"):
         if not all(find().values()) or not any(pathlib.Path("/usr/lib").glob("*/sasl2/libgssapiv2.so*")):
-            _apt_install(["krb5-kdc", "krb5-admin-server", "krb5-user", "libsasl2-modules-gssapi-mit"])
+            apt_install(["krb5-kdc", "krb5-admin-server", "krb5-user", "libsasl2-modules-gssapi-mit"])
     return find()
 
 
@@ -388,7 +388,7 @@ def librdkafka():
         missing = [package for header, package in RDKAFKA_HEADERS.items()
                    if not any((place / header).exists() for place in places)]
         if missing:
-            _apt_install(missing)
+            apt_install(missing)
         apt("g++", "build-essential")
         source = shutil.copytree(_librdkafka_source(folder), folder / "librdkafka")
         for script in [source / "configure", *source.rglob("*.sh")]:

@@ -8,8 +8,10 @@ class Options:
     # The broker under test: "chronik", "kafka", or "remote" with its address in `remote`.
     kind: str = "chronik"
     remote: str = ""
-    # Only the long form has the machine to itself, so only the long form may assert tight time limits.
+    # Only the long form may assert tight time limits, and only in tests that are marked `timed` or `benchmark`.
     long: bool = True
+    # The gate runs the long form with fewer repetitions, and with JVMs that start quickly.
+    gate: bool = False
     seed: int = 1
     keep: bool = False
 
@@ -20,3 +22,8 @@ options = Options()
 def sized(short, long):
     """Picks the value for the form that is running."""
     return long if options.long else short
+
+
+def shortened(full, in_gate):
+    """Picks a length of the long form. A suite that uses this is marked `search`, so that its full length runs too."""
+    return in_gate if options.gate else full

@@ -31,7 +31,7 @@ def command(tool, *args):
 
 def run_tool(tool, *args, expect=0, **process):
     """Runs `kafka-TOOL.sh` and returns its stdout and stderr. The keyword arguments are those of `proc.run`."""
-    if options.long or process or OWN_JVM.search(tool):
+    if options.long and not options.gate or process or OWN_JVM.search(tool):
         return proc.run(command(tool, *args), expect=expect, **process)
     return proc.check_exit([tool, *args], *_run_resident(tool, args), expect)
 

@@ -18,7 +18,7 @@ from harness.brokers import write_properties
 from harness.tools import chronik
 from scale.wide import PREFIX, Topics
 
-pytestmark = [pytest.mark.long, pytest.mark.chronik_only]
+pytestmark = [pytest.mark.long, pytest.mark.chronik_only, pytest.mark.benchmark]
 MB, PARTITIONS = int(os.environ.get("CHRONIK_MIRROR_MB", 400)), 4
 OWN_TOPICS = ("checkpoints.topic", "heartbeats.topic", "offset-syncs.topic", "offset.storage", "status.storage",
               "config.storage")

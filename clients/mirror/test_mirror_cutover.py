@@ -140,6 +140,7 @@ class Move:
               f"; {self.streams.output().count('a thread is replaced')} threads were replaced")
 
 
+@pytest.mark.timed
 def test_applications_are_started_again_one_by_one(servers, source, switches):
     move = Move(servers, source, switches)
     bootstrap = move.target.bootstrap
@@ -171,6 +172,7 @@ def test_applications_are_started_again_one_by_one(servers, source, switches):
 
 
 @pytest.mark.parametrize("moment", ["before", "after"])
+@pytest.mark.timed
 def test_applications_keep_running_while_their_address_is_switched(servers, source, switches, moment):
     def switch():
         move.late.lead_to(node)

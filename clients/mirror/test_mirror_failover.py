@@ -15,7 +15,7 @@ from harness.load import PARTITIONS
 from harness.options import options, sized
 from mirror import sites
 
-pytestmark = pytest.mark.chronik_only
+pytestmark = [pytest.mark.chronik_only, pytest.mark.timed]
 RATE = sized(200, 2000)
 
 

@@ -12,7 +12,7 @@ from confluent_kafka import TopicPartition
 from harness import client
 from harness.options import options
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.benchmark]
 RECORDS = 1_000_000
 
 

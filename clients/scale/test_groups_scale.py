@@ -12,7 +12,8 @@ from harness import install, proc
 from harness.client import create_topic
 from harness.options import options
 
-pytestmark = [pytest.mark.long, pytest.mark.parametrize("kind", dict.fromkeys((options.kind, "kafka")))]
+pytestmark = [pytest.mark.long, pytest.mark.parametrize("kind", dict.fromkeys((options.kind, "kafka"))),
+              pytest.mark.benchmark]
 GROUPS = 1000
 # With the default backlog of 50, the kernel resets some of the members that connect at once.
 PROPERTIES = {"socket.listen.backlog.size": 4096, "group.initial.rebalance.delay.ms": 1000,

@@ -109,6 +109,7 @@ def other_user(broker):
 
 
 @pytest.mark.parametrize("topics", [30, 3000])
+@pytest.mark.timed
 def test_random_subscriptions_hold_up_no_other_user(servers, rng, topics):
     broker = servers.broker(PROPERTIES).start()
     names = [f"t{number}" for number in range(topics)]

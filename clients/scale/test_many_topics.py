@@ -13,6 +13,7 @@ from harness import client, load
 from harness.options import options, sized
 from harness.proc import wait_until
 
+pytestmark = pytest.mark.timed
 BATCH, SECONDS_MAX = 500, 600
 TIMEOUTS = {"operation_timeout": SECONDS_MAX, "request_timeout": SECONDS_MAX}
 

@@ -7,7 +7,7 @@ import pytest
 
 from scale.steps import cases, compare
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.benchmark]
 
 
 def steps(run):

@@ -20,9 +20,13 @@ Each combination of these lists gets a new cluster and a column in the tables:
 The data is kept in TMPDIR until the end. No step may lose a record. Times are printed, and never asserted.
 """
 
+import pytest
+
 from harness.brokers import NODES
 from harness.options import sized
 from scale.steps import cases, compare
+
+pytestmark = pytest.mark.benchmark
 
 
 def steps(run):

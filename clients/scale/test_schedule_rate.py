@@ -11,7 +11,7 @@ import pytest
 from harness import client, install, proc
 from harness.tools import chronik
 
-pytestmark = [pytest.mark.chronik_only, pytest.mark.long, pytest.mark.alone]
+pytestmark = [pytest.mark.chronik_only, pytest.mark.long, pytest.mark.alone, pytest.mark.benchmark]
 RATE, COUNT = 10_000, 10_000_000
 MIB = 1024
 

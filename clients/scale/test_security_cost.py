@@ -12,7 +12,7 @@ from harness.brokers import STORES
 from harness.client import create_topic
 from harness.options import options
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.benchmark]
 KINDS = dict.fromkeys((options.kind, "kafka"))
 RECORDS, RECORD_BYTES, READS = 2_000_000, 1024, 10
 PROPERTIES = {"ssl.keystore.location": STORES / "openssl.p12", "ssl.keystore.password": "secret",

@@ -109,6 +109,7 @@ def bystander(node, topic, schedule, is_done):
     return longest
 
 
+@pytest.mark.timed
 def test_all_services_at_once_stay_within_the_budget_and_delay_no_other_user(node):
     def create(name, partitions=1, config=None):
         return client.create_topic(node.bootstrap, name, partitions, config=config)

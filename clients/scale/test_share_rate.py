@@ -15,7 +15,7 @@ import pytest
 from harness import client, install, proc, protocol, shares
 from harness.options import options
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.benchmark]
 RECORDS = int(os.environ.get("CHRONIK_SHARE_RECORDS", 3_000_000))
 # 16 kB, as Java's producer makes them.
 BATCH_RECORDS = 150

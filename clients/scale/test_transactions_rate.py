@@ -10,7 +10,7 @@ from harness.brokers import REPLICATED
 from harness.client import create_topic
 from harness.options import options
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.benchmark]
 
 
 @pytest.mark.parametrize("kind", dict.fromkeys((options.kind, "kafka")))

@@ -257,6 +257,7 @@ def cpu_until_idle(node):
 
 
 @pytest.mark.parametrize("prepare", short_form(ATTACKS, wrong_passwords, costly_reads, unfinished_bodies))
+@pytest.mark.timed
 def test_another_client_is_served(node, servers, prepare):
     kept, attack = prepare(node)
     is_ready, stop, longest = multiprocessing.Event(), multiprocessing.Event(), multiprocessing.Array("d", len(STEPS))

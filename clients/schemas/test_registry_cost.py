@@ -36,6 +36,7 @@ def cpu_per_request(node, url, paths):
     return (proc.cpu_seconds(node.pid) - before) / len(paths) * 1e6
 
 
+@pytest.mark.benchmark
 def test_a_hundred_thousand_schemas(servers, rng):
     node = servers.broker().with_console().start()
     wanted = NewTopic("_schemas", 1, config={"cleanup.policy": "compact"})
@@ -60,6 +61,7 @@ def test_a_hundred_thousand_schemas(servers, rng):
     print(f"memory: {proc.memory_kib(node.pid) >> 10} MiB, and {without >> 10} MiB without the registry")
 
 
+@pytest.mark.benchmark
 def test_rate_with_validation(servers, rng):
     """Sends the same prebuilt request again and again on two connections, so that the client is not the limit."""
     node = servers.broker().with_registry().start()

@@ -12,10 +12,10 @@ import pytest
 
 from harness import client, proc
 from harness.brokers import REPLICATED
-from harness.options import options, sized
+from harness.options import options, shortened, sized
 from harness.registry import Registry
 
-pytestmark = pytest.mark.chronik_only
+pytestmark = [pytest.mark.chronik_only, pytest.mark.search]
 CLIENTS = 20
 
 
@@ -50,7 +50,7 @@ def test_no_id_is_given_twice_and_nothing_acknowledged_is_lost(servers):
         proc.wait_until("more schemas are registered",
                         lambda: len(acknowledged) >= goal or any(c.done() for c in clients))
 
-    kills = sized(2, 30)
+    kills = sized(2, shortened(30, 10))
     with concurrent.futures.ThreadPoolExecutor(CLIENTS) as pool:
         clients = [pool.submit(register, number) for number in range(CLIENTS)]
         try:

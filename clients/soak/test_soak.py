@@ -23,7 +23,7 @@ OUT = pathlib.Path(os.environ.get("CHRONIK_SOAK_OUT", install.ROOT / "target/soa
 RESTART = max(40, SECONDS / 10)
 # In a shorter run, retention has hardly begun by the second quarter.
 JUDGED_SECONDS_MIN = 1200
-pytestmark = [pytest.mark.long, pytest.mark.chronik_only, pytest.mark.timeout(SECONDS + 3600)]
+pytestmark = [pytest.mark.long, pytest.mark.chronik_only, pytest.mark.timeout(SECONDS + 3600), pytest.mark.benchmark]
 
 
 @pytest.fixture

@@ -21,7 +21,7 @@ from tables import cases, tabling
 from tables.tabling import APPEND, Catalog, Reader
 from tiered import tiering
 
-pytestmark = [pytest.mark.long, pytest.mark.chronik_only]
+pytestmark = [pytest.mark.long, pytest.mark.chronik_only, pytest.mark.benchmark]
 ROWS = int(os.environ.get("CHRONIK_TABLE_ROWS", 1_000_000))
 SCHEMA = json.dumps(cases.record("Request", id="long", time="long", user="string", country="string", url="string",
                                  agent="string", status="long", bytes="long", seconds="double", trace="string"))

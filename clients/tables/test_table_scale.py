@@ -78,6 +78,7 @@ def measure(servers, rng, binary):
     return cost
 
 
+@pytest.mark.benchmark
 def test_a_few_updates_of_many_keys(servers, rng):
     read, seconds, memory = measure(servers, rng, None)
     assert read < UPDATES * 20_000

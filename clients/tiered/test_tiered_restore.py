@@ -11,7 +11,7 @@ from harness.brokers import REPLICATED
 from harness.tools import chronik
 from tiered import tiering
 
-pytestmark = [pytest.mark.chronik_only, pytest.mark.long]
+pytestmark = [pytest.mark.chronik_only, pytest.mark.long, pytest.mark.timed]
 UPLOAD_INTERVAL_MS = 2000
 # The time that an upload may take after it is due.
 SLACK_MS = 2000

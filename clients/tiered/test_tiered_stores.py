@@ -10,11 +10,12 @@ import pytest
 
 from harness import client, install, load, proc, rdkafka, stores
 from harness.brokers import REPLICATED
+from harness.options import shortened
 from harness.tools import chronik
 from tables.tabling import APPEND, Catalog, Reader
 from tiered import tiering
 
-pytestmark = [pytest.mark.chronik_only, pytest.mark.long]
+pytestmark = [pytest.mark.chronik_only, pytest.mark.long, pytest.mark.search]
 MB = 1_000_000
 RECORD_BYTES = 10_000
 
@@ -68,6 +69,7 @@ def test_the_stores_kms_encrypts_every_object(servers):
     proc.eventually(check_objects, retry_on=OSError)
 
 
+@pytest.mark.benchmark
 def test_cold_reads_from_a_distant_store(servers):
     def read(megabytes):
         """Returns the consumer's rate in MB/s, from its start to its end."""
@@ -111,6 +113,7 @@ def test_cold_reads_from_a_distant_store(servers):
     assert amplification <= 1.1 and gets <= 15 and rate >= 160
 
 
+@pytest.mark.benchmark
 def test_an_empty_broker_copies_only_the_tail(servers):
     """CHRONIK_TIER_MB is the size of the partition."""
     def replace(config):
@@ -158,7 +161,7 @@ def test_nothing_is_lost_or_left_behind_when_the_store_is_down_and_leaders_die(s
     tiering.wait_offloaded(cluster.bootstrap, topic, load.PARTITIONS)
 
     proxy.is_down, _ = True, writer.take_longest_gap()
-    time.sleep(float(os.environ.get("CHRONIK_OUTAGE_SECONDS", 300)))
+    time.sleep(float(os.environ.get("CHRONIK_OUTAGE_SECONDS", shortened(300, 60))))
     print(f"\nthe writer's longest pause while the store was down: {writer.take_longest_gap():.2f} s")
     print(chronik("doctor", "--bootstrap-server", cluster.bootstrap, expect=None))
     # With slow requests, every kill interrupts uploads.

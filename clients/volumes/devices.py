@@ -51,7 +51,7 @@ def check_prerequisites():
         raise proc.Failed("simulated volumes need root to mount file systems: run this command with `sudo -E`")
     has_tools = all(map(shutil.which, ("cc", "pkg-config", "mkfs.xfs", "mkfs.ext4")))
     if not has_tools or proc.run(["pkg-config", "--print-errors", "--exists", "fuse3 >= 3.12"], expect=None):
-        raise proc.Failed(f"simulated volumes need libfuse 3.12 and tools: run `apt-get install {PACKAGES}`")
+        install.apt_install(PACKAGES.split())
     if not all(map(os.path.exists, ("/dev/fuse", "/dev/loop-control"))):
         raise proc.Failed("simulated volumes need FUSE and loop devices: run `modprobe -a fuse loop`")
 

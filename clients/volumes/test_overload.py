@@ -13,13 +13,14 @@ import time
 import pytest
 
 from harness import client, proc
+from harness.options import shortened
 from tiered import tiering
 from volumes.devices import Spec, cluster_on_devices, metrics
 from volumes.traffic import RECORDS_PER_MB, Traffic
 
-pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.chronik_only]
+pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.chronik_only, pytest.mark.timed, pytest.mark.search]
 
-SECONDS = int(os.environ.get("CHRONIK_OVERLOAD_SECONDS", 600))
+SECONDS = int(os.environ.get("CHRONIK_OVERLOAD_SECONDS", shortened(600, 60)))
 WINDOW_SECONDS = 10
 # Background work must advance within every so many windows.
 PROGRESS_WINDOWS = 6

@@ -10,7 +10,7 @@ from harness import client, proc, tools
 from volumes.devices import Mode, Spec, cluster_on_devices
 from volumes.traffic import Traffic
 
-pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.chronik_only]
+pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.chronik_only, pytest.mark.timed]
 
 
 def page(node, path):

@@ -1,14 +1,15 @@
 //! `cargo xtask bench`: builds the package in `bench/`, and runs it.
 //!
 //! `cargo xtask bench volumes` runs `clients/volumes/bench` instead, which shares its volumes with the suites.
-//! `cargo xtask bench distance` likewise runs `clients/distance/bench`.
+//! `cargo xtask bench distance` likewise runs `clients/distance/bench`. `cargo xtask bench suites` runs the client
+//! suites that measure, and the soak.
 
 use std::os::unix::process::CommandExt;
 
 use anyhow::{Context, Result};
 
 use crate::repo::Repo;
-use crate::step::Step;
+use crate::step::{Step, run_all};
 
 #[derive(clap::Args)]
 #[command(disable_help_flag = true)]
@@ -23,6 +24,15 @@ pub fn run(options: &Options) -> Result<()> {
     let (program, arguments) = match options.arguments.as_slice() {
         [first, rest @ ..] if first == "volumes" || first == "distance" => {
             (repo.root().join("clients").join(first).join("bench"), rest)
+        }
+        [only] if only == "suites" => {
+            let steps = [
+                Step::new("tests", "cargo test --package chronik-bench --features brokers"),
+                Step::new("suites", "clients/run all -m benchmark --ignore=clients/soak"),
+                // Only alone does it build the shipped binary.
+                Step::new("soak", "clients/run soak"),
+            ];
+            return run_all(&steps, repo.root());
         }
         all => {
             Step::new("build", "cargo build --quiet --release --package chronik-bench --features brokers")

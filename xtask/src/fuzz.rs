@@ -54,13 +54,6 @@ pub fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Runs all targets, for equal parts of `seconds`.
-pub fn run_all_within(repo: &Repo, seconds: u32) -> Result<()> {
-    // libFuzzer takes 0 seconds for no limit.
-    let seconds = (seconds / u32::try_from(targets(repo).len())?.max(1)).max(1);
-    run(&Options { targets: Vec::new(), seconds, allocation_max: ALLOCATION_MAX_MIB })
-}
-
 fn run_target(repo: &Repo, target_dir: &Path, host: &str, name: &str, options: &Options) -> Result<()> {
     let kept = repo.root().join("fuzz/corpus").join(name);
     let grown = target_dir.join("corpus").join(name);
@@ -89,7 +82,7 @@ fn run_target(repo: &Repo, target_dir: &Path, host: &str, name: &str, options: &
 }
 
 /// Returns the names of the targets: each has a folder in `fuzz/corpus`.
-fn targets(repo: &Repo) -> Vec<String> {
+pub fn targets(repo: &Repo) -> Vec<String> {
     let folders = repo.files().filter_map(|file| file.strip_prefix("fuzz/corpus/")?.split_once('/'));
     let names: BTreeSet<&str> = folders.map(|(name, _)| name).collect();
     names.into_iter().map(String::from).collect()

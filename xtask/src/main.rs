@@ -3,8 +3,8 @@
 //! `tidy` checks the rules about the code that no compiler knows, `fuzz` builds and runs the fuzz targets
 //! without an installed `cargo-fuzz`, `search` runs them and fresh seeds for a given time, `deny` checks the licences
 //! and known vulnerabilities of the dependencies, `image` builds a container image, `release` all that is shipped, `ci`
-//! runs all that CI runs, in order, and `bench` compares Chronik with other brokers.
-//! Nothing here is part of the product.
+//! runs all that CI runs, in order, `gate` what a release must pass beyond that, and `bench` compares Chronik with other
+//! brokers. Nothing here is part of the product.
 
 #![allow(unreachable_pub, reason = "in a binary, `pub` means: for the other modules")]
 
@@ -12,6 +12,7 @@ mod bench;
 mod ci;
 mod deny;
 mod fuzz;
+mod gate;
 mod image;
 mod macos;
 mod release;
@@ -41,6 +42,8 @@ enum Command {
     Tidy,
     /// Run all that CI runs, in order, and print how long each step took
     Ci(ci::Options),
+    /// Run what must pass on the commit of a release, beyond CI: the shipped binary with all suites, and more seeds
+    Gate(gate::Options),
     /// Check licences, sources and known vulnerabilities of the dependencies
     Deny,
     /// Check on Linux that the tree compiles for macOS
@@ -55,7 +58,7 @@ enum Command {
     Release(release::Options),
     /// Build the documentation site into target/site
     Site(site::Options),
-    /// Compare Chronik with its peers under the same load; see also `bench volumes` and `bench distance`
+    /// Compare Chronik with its peers under the same load; see also `bench volumes`, `bench distance` and `bench suites`
     Bench(bench::Options),
 }
 
@@ -73,6 +76,7 @@ fn run(command: Command) -> Result<()> {
     match command {
         Command::Tidy => tidy::run(),
         Command::Ci(options) => ci::run(&options),
+        Command::Gate(options) => gate::run(&options),
         Command::Deny => deny::run(),
         Command::CheckMacos(options) => macos::run(&options),
         Command::Fuzz(options) => fuzz::run(&options),

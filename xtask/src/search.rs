@@ -1,28 +1,86 @@
-//! Searches for faults for a given time: with fresh seeds of the simulator, and then with the fuzz targets.
+//! `cargo xtask search`: looks for new faults, with fresh seeds of the simulator and with the fuzz targets.
+//!
+//! `--full` adds the checks that are the better the longer they run. CI and the gate have a short form of each.
+
+use std::time::UNIX_EPOCH;
 
 use anyhow::Result;
 
 use crate::fuzz;
 use crate::repo::Repo;
-use crate::step::Step;
+use crate::step::{Selection, Step, run_all};
 
 /// `cargo sim` in a build that is several times as fast. A seed takes the same course in both.
-pub const SIMULATOR: &str = "cargo run --profile simulation --package chronik-sim --";
+const SIMULATOR: &str = "cargo run --profile simulation --package chronik-sim --";
 /// The fuzz targets get one part in so many of the time.
-const FUZZ_SHARE: u32 = 5;
+const FUZZ_SHARE: usize = 5;
+
+/// The scenarios that get many fixed seeds: how many in the gate, and how many in the full search.
+pub const SEEDS: [(&str, usize, usize); 10] = [
+    ("single-node", 200, 200),
+    ("cluster", 100, 400),
+    ("groups", 50, 150),
+    ("transactions", 100, 100),
+    ("share", 50, 1000),
+    ("tiered", 30, 1000),
+    ("mirror", 50, 1000),
+    ("queues", 10, 1000),
+    ("tables", 20, 1000),
+    // Fewer seeds would not meet every rare event that `--cover` asks for.
+    ("operator", 20, 1000),
+];
 
 #[derive(clap::Args)]
 pub struct Options {
-    /// How long to search, without the time of the builds
+    /// How long the fresh seeds and the fuzz targets run together, without the time of the builds
     #[arg(long, default_value_t = 60)]
-    minutes: u32,
+    minutes: usize,
+    /// Also run thousands of fixed seeds, all planted faults, more cases of the property tests, and real clients under
+    /// faults at full length; this adds many hours
+    #[arg(long)]
+    full: bool,
+    #[command(flatten)]
+    selection: Selection,
 }
 
 pub fn run(options: &Options) -> Result<()> {
     let repo = Repo::open()?;
     let fuzz_minutes = options.minutes / FUZZ_SHARE;
-    let line = format!("{SIMULATOR} --search {}", options.minutes - fuzz_minutes);
-    let seeds = Step::new("seeds", &line).run(repo.root());
-    let fuzzed = if fuzz_minutes > 0 { fuzz::run_all_within(&repo, fuzz_minutes * 60) } else { Ok(()) };
-    seeds.and(fuzzed)
+    let mut steps =
+        vec![Step::new("fresh", &format!("{SIMULATOR} --search {}", options.minutes - fuzz_minutes))];
+    if fuzz_minutes > 0 {
+        // libFuzzer takes 0 seconds for no limit.
+        let seconds = (fuzz_minutes * 60).div_ceil(fuzz::targets(&repo).len());
+        steps.push(Step::new("fuzz", &format!("cargo xtask fuzz --seconds {seconds}")));
+    }
+    if options.full {
+        steps.extend(SEEDS.map(|(name, _, seeds)| {
+            let cover = if name == "operator" { "--cover" } else { "" };
+            Step::new("seeds", &format!("{SIMULATOR} --scenario {name} --seeds {seeds} {cover}"))
+        }));
+        steps.push(Step::new("seeds", &format!("{SIMULATOR} --seeds 30 --from 500")));
+        steps.push(Step::new("planted", &format!("{SIMULATOR} --find-planted")));
+        steps.extend(properties());
+        steps.push(Step::new("clients", "clients/run all -m search"));
+    }
+    run_all(&options.selection.choose(steps)?.unwrap_or_default(), repo.root())
+}
+
+/// Runs the property tests with a seed that no run has had. The step's command line shows it.
+fn properties() -> [Step; 2] {
+    let seed = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs().to_string();
+    let step = |packages: &str, cases| {
+        Step::new(
+            "properties",
+            &format!("cargo test --no-fail-fast --config .cargo/optimized.toml {packages}"),
+        )
+        .env("PROPTEST_RNG_SEED", &seed)
+        .env("PROPTEST_CASES", cases)
+        .env("PROPTEST_MAX_GLOBAL_REJECTS", "100000")
+    };
+    [
+        step("--workspace --exclude chronik-log --exclude chronik-tier", "2000"),
+        // One case of these fails the power at every disk operation of a script, or plans a day of uploads.
+        step("--package chronik-log --package chronik-tier", "300"),
+    ]
 }

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 
 /// A command to run in the root of the checkout.
 #[derive(Clone)]
@@ -45,6 +45,11 @@ impl Step {
         let mut outer = Step::new(self.name, wrapper).argument(&self.program);
         outer.arguments.extend_from_slice(&self.arguments);
         Step { environment: self.environment.clone(), ..outer }
+    }
+
+    /// Whether the step runs tests with real clients.
+    pub fn is_suite(&self) -> bool {
+        self.program == "clients/run"
     }
 
     /// Returns the shell command line that repeats this step.
@@ -94,6 +99,55 @@ impl Step {
         }
         Ok(start.elapsed())
     }
+}
+
+/// The options that choose among the steps of a task.
+#[derive(clap::Args)]
+pub struct Selection {
+    /// Run only these steps (by name or as `suite:NAME`, may be repeated)
+    #[arg(long, value_name = "STEP")]
+    only: Vec<String>,
+    /// Leave these steps out (may be repeated)
+    #[arg(long, value_name = "STEP")]
+    skip: Vec<String>,
+    /// Print the steps and their commands, and run none
+    #[arg(long)]
+    list: bool,
+}
+
+impl Selection {
+    /// Returns the chosen steps, or `None` after listing them.
+    pub fn choose(&self, mut steps: Vec<Step>) -> Result<Option<Vec<Step>>> {
+        let is_named = |step: &Step, name: &String| match name.strip_prefix("suite:") {
+            Some(suite) => step.is_suite() && step.arguments.iter().any(|argument| argument == suite),
+            None => name == step.name,
+        };
+        for name in self.only.iter().chain(&self.skip) {
+            ensure!(
+                steps.iter().any(|step| is_named(step, name)),
+                "there is no step {name}; --list shows the steps"
+            );
+        }
+        steps.retain(|step| {
+            let is_in = |names: &[String]| names.iter().any(|name| is_named(step, name));
+            (self.only.is_empty() || is_in(&self.only)) && !is_in(&self.skip)
+        });
+        for step in steps.iter().filter(|_| self.list) {
+            eprintln!("{:<15} {}", step.name, step.line());
+        }
+        Ok((!self.list).then_some(steps))
+    }
+}
+
+/// Runs the steps in turn, also after one has failed.
+///
+/// # Errors
+/// Names each step that has failed.
+pub fn run_all(steps: &[Step], root: &Path) -> Result<()> {
+    let failures: Vec<_> =
+        steps.iter().filter_map(|step| Some(format!("{:#}", step.run(root).err()?))).collect();
+    ensure!(failures.is_empty(), "{}", failures.join("\n"));
+    Ok(())
 }
 
 /// Formats a duration as `12.3 s`.

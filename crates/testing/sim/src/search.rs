@@ -123,7 +123,7 @@ pub const SEARCHES: &[(PlantedFault, Scenario, &str)] = &[
     (PlantedFault::UnderstateLag, scenarios::mirror::run, "lag is honest"),
 ];
 
-/// The faults that CI leaves to the long run, since they take many or long seeds to find.
+/// The faults that CI leaves to the full search, since they take many or long seeds to find.
 pub const SLOW: &[PlantedFault] = &[
     PlantedFault::IgnoreDivergence,
     PlantedFault::TakeFencedCommits,

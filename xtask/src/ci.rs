@@ -1,43 +1,28 @@
 //! The steps of CI, in order. `.ci/run` runs the README's test command and then calls this.
 //!
 //! The steps stop at the first failure. Each is an ordinary command that is printed when it fails, so a developer can
-//! repeat one step without knowing this file. `--long` runs what CI leaves out.
-
-mod long;
-mod record;
+//! repeat one step without knowing this file.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 
 use crate::repo::Repo;
-use crate::step::{Step, seconds};
+use crate::step::{Selection, Step, seconds};
 
 #[derive(clap::Args)]
 pub struct Options {
-    /// Run the checks that CI leaves out: more seeds, the long client suites, what is shipped and the sanitizer (hours)
-    #[arg(long)]
-    long: bool,
-    /// Run only these steps (by name, may be repeated); with --long also `suite:NAME`
-    #[arg(long, value_name = "STEP")]
-    only: Vec<String>,
-    /// Leave these steps out (by name, may be repeated)
-    #[arg(long, value_name = "STEP")]
-    skip: Vec<String>,
+    #[command(flatten)]
+    selection: Selection,
     /// The tests have passed already: skip them, and show this duration in the table
     #[arg(long, value_name = "SECONDS")]
     tested_in: Option<u64>,
-    /// Print the steps and their commands, and run none
-    #[arg(long)]
-    list: bool,
-    #[command(flatten)]
-    long_run: long::Options,
 }
 
 /// The tests that `cargo test --workspace` leaves out, because they need an optimized build or the simulator.
-const OPTIMIZED_TESTS: &str = "cargo test --config .cargo/optimized.toml --package chronik-sim \
+pub const OPTIMIZED_TESTS: &str = "cargo test --config .cargo/optimized.toml --package chronik-sim \
     --package chronik-sim-operator --package chronik-fuzz --lib --test scripted --bin chronik-fuzz";
 
 fn ci_steps(xtask: &Path) -> Vec<Step> {
@@ -66,29 +51,10 @@ fn ci_steps(xtask: &Path) -> Vec<Step> {
 pub fn run(options: &Options) -> Result<()> {
     let repo = Repo::open()?;
     let target_dir = repo.target_dir()?;
-    let mut steps = if options.long { long::units(&repo) } else { ci_steps(&std::env::current_exe()?) };
-    let is_named =
-        |step: &Step, name: &String| name == step.name || *name == format!("suite:{}", step.arguments[0]);
-    for name in options.only.iter().chain(&options.skip) {
-        ensure!(
-            steps.iter().any(|step| is_named(step, name)),
-            "there is no step {name}; --list shows the steps"
-        );
-    }
-    steps.retain(|step| {
-        let is_in = |names: &[String]| names.iter().any(|name| is_named(step, name));
-        let has_passed = step.name == "test" && options.tested_in.is_some();
-        (options.only.is_empty() || is_in(&options.only)) && !is_in(&options.skip) && !has_passed
-    });
-    if options.list {
-        for step in &steps {
-            eprintln!("{:<15} {}", step.name, step.line());
-        }
+    let Some(mut steps) = options.selection.choose(ci_steps(&std::env::current_exe()?))? else {
         return Ok(());
-    }
-    if options.long {
-        return long::run(&repo, &steps, &options.long_run);
-    }
+    };
+    steps.retain(|step| step.name != "test" || options.tested_in.is_none());
     let mut table = Table::default();
     table.steps.extend(options.tested_in.map(|seconds| ("test", Duration::from_secs(seconds))));
     let start = Instant::now();
@@ -100,9 +66,8 @@ pub fn run(options: &Options) -> Result<()> {
 fn run_steps(repo: &Repo, target_dir: &Path, mut steps: Vec<Step>, table: &mut Table) -> Result<()> {
     // The simulations that follow the client suites use the time in which those wait. No clock affects a seed, and at
     // the lowest priority they hardly delay the suites.
-    let is_suite = |step: &Step| step.program == "clients/run";
-    let aside = steps.split_off(steps.iter().rposition(is_suite).map_or(steps.len(), |last| last + 1));
-    let suites = steps.split_off(steps.iter().position(is_suite).unwrap_or(steps.len()));
+    let aside = steps.split_off(steps.iter().rposition(Step::is_suite).map_or(steps.len(), |last| last + 1));
+    let suites = steps.split_off(steps.iter().position(Step::is_suite).unwrap_or(steps.len()));
     steps.into_iter().try_for_each(|step| run_step(repo, target_dir, step, table))?;
     let has_failed = AtomicBool::new(false);
     std::thread::scope(|scope| {
@@ -121,7 +86,7 @@ fn run_steps(repo: &Repo, target_dir: &Path, mut steps: Vec<Step>, table: &mut T
 
 fn run_step(repo: &Repo, target_dir: &Path, mut step: Step, table: &mut Table) -> Result<()> {
     let suite_times = target_dir.join("suite-times.tsv");
-    if step.program == "clients/run" {
+    if step.is_suite() {
         step = step.env("CHRONIK_SUITE_TIMES", &suite_times.to_string_lossy());
     }
     let start = Instant::now();

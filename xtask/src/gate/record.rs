@@ -1,4 +1,4 @@
-//! The record of the long run: one line for each finished unit, so that a later run goes on where this one stopped.
+//! The record of the gate: one line for each finished unit, so that a later run goes on where this one stopped.
 //!
 //! Lines are only appended, each in one write, and a unit's last line counts. So a killed run loses only the units
 //! that were running, and two runs of different steps can share the file.
@@ -45,16 +45,11 @@ pub fn append(folder: &Path, outcome: &Outcome) -> Result<()> {
 
 /// Returns the cells of a step's row in the table, given its number of units and the outcomes of those that have one.
 pub fn summary(units: usize, outcomes: &[&Outcome]) -> String {
-    let mut commits = BTreeMap::<&str, usize>::new();
-    for outcome in outcomes.iter().filter(|outcome| outcome.passed) {
-        *commits.entry(&outcome.commit).or_default() += 1;
-    }
-    let passed: usize = commits.values().sum();
+    let passed = outcomes.iter().filter(|outcome| outcome.passed).count();
     let failed = outcomes.len() - passed;
     let minutes = outcomes.iter().map(|outcome| outcome.seconds).sum::<u64>() as f64 / 60.0;
     let ended = outcomes.iter().map(|outcome| &*outcome.ended).max().unwrap_or_default();
-    let commits: Vec<_> = commits.iter().map(|(commit, count)| format!("{commit} ({count})")).collect();
-    format!("{units:>5} {passed:>6} {failed:>6} {minutes:>7.1}  {ended:<16}  {}", commits.join(", "))
+    format!("{units:>5} {passed:>6} {failed:>6} {minutes:>7.1}  {ended}")
 }
 
 #[cfg(test)]
@@ -74,6 +69,6 @@ mod tests {
         }
         let outcomes = read(folder.path()).unwrap();
         let row = summary(4, &outcomes.values().collect::<Vec<_>>());
-        assert_eq!(row, "    4      2      1     1.5  2027-01-02T10:00  1 (1), 2 (1)");
+        assert_eq!(row, "    4      2      1     1.5  2027-01-02T10:00");
     }
 }

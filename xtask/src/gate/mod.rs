@@ -1,0 +1,256 @@
+//! `cargo xtask gate`: what must pass on the commit of a release, beyond CI (docs/design/build.md).
+//!
+//! A step has one or more *units*, such as the seeds of a scenario or one client suite. Each unit's output goes to a
+//! file, and its outcome to [the record](record), so a later run on the same commit goes on where this one stopped.
+//!
+//! The release is built first, and all suites test its binary. They run [side by side](load), and the other builds and
+//! the seeds beside them at the lowest priority. The tests that assert tight times follow, one suite at a time.
+
+mod load;
+mod record;
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
+
+use anyhow::{Context, Result, ensure};
+use record::Outcome;
+
+use crate::ci::OPTIMIZED_TESTS;
+use crate::image::archive::sha256;
+use crate::image::build::{self, output};
+use crate::repo::Repo;
+use crate::search::SEEDS;
+use crate::step::{Selection, Step};
+
+#[derive(clap::Args)]
+pub struct Options {
+    #[command(flatten)]
+    selection: Selection,
+    /// The folder for the release, the record of finished units and their output [default: gate in the target directory]
+    #[arg(long, value_name = "DIRECTORY")]
+    record: Option<PathBuf>,
+    /// Go on after a unit has failed
+    #[arg(long)]
+    keep_going: bool,
+    /// Begin no unit after this many minutes; 0 only prints the table
+    #[arg(long)]
+    minutes: Option<u64>,
+}
+
+/// Names the binary that the suites test. If the user sets it, no release is built for them.
+const BINARY: &str = "CHRONIK_BIN";
+const PACKAGE: &str = "package";
+/// This step replaces the development build, which some suites use, so it does not run beside them.
+const PORTABLE: &str = "portable";
+const SHARED: &str = "shared";
+const TIMED: &str = "timed";
+
+/// Returns all units. Those of one step have its name, and follow each other.
+fn units(root: &Path, folder: &Path) -> Result<Vec<Step>> {
+    let [release, binary] =
+        ["release", "chronik"].map(|name| folder.join(name).to_string_lossy().into_owned());
+    let mut units = vec![
+        Step::new(PACKAGE, "cargo xtask release --out").argument(&release),
+        Step::new(PORTABLE, "cargo test --workspace --features portable"),
+        Step::new("scale", &format!("{OPTIMIZED_TESTS} work_follows")).env("SCALE_PARTITIONS", "50000"),
+        Step::new("macos", "cargo xtask check-macos --workspace"),
+        Step::new(
+            "threads",
+            "cargo test --package chronik-log --lib --target-dir target/shuttle tests::threads",
+        )
+        .env("RUSTFLAGS", "--cfg shuttle"),
+        Step::new("site", "cargo xtask site"),
+    ];
+    units.extend(
+        SEEDS.map(|(name, seeds, _)| {
+            Step::new("seeds", &format!("cargo sim --scenario {name} --seeds {seeds}"))
+        }),
+    );
+    for part in [SHARED, TIMED] {
+        let option = format!("--gate={part}");
+        let listed =
+            output(&mut Step::new(part, "clients/run all --suites").argument(&option).command(root))?;
+        for suite in listed.split_whitespace() {
+            let mut unit = Step::new(part, "clients/run").argument(suite).argument(&option);
+            if std::env::var_os(BINARY).is_none() {
+                unit = unit.env(BINARY, &binary).env("CHRONIK_RELEASE", &release);
+            }
+            units.push(unit);
+        }
+    }
+    Ok(units)
+}
+
+/// Runs the units that have not passed on this commit, and prints the table.
+///
+/// # Errors
+/// Some unit has still not passed.
+pub fn run(options: &Options) -> Result<()> {
+    let repo = Repo::open()?;
+    let folder = std::path::absolute(options.record.clone().unwrap_or(repo.target_dir()?.join("gate")))?;
+    // The suites write to files, where nobody would see this in time.
+    Step::new("host", "clients/run --announce").run(repo.root())?;
+    let all = units(repo.root(), &folder)?;
+    let package = all[0].clone();
+    let Some(mut units) = options.selection.choose(all)? else { return Ok(()) };
+    if units.iter().any(Step::is_suite) && units[0].name != PACKAGE && std::env::var_os(BINARY).is_none() {
+        units.insert(0, package);
+    }
+    fs::create_dir_all(&folder).with_context(|| format!("create {}", folder.display()))?;
+    let run = Run {
+        repo: &repo,
+        commit: checkout(&repo)?,
+        folder,
+        options,
+        began: Instant::now(),
+        is_stopped: AtomicBool::new(false),
+    };
+    let mut open = Vec::new();
+    for unit in &units {
+        open.extend(run.outcome(unit)?.is_none_or(|outcome| !outcome.passed).then_some(unit));
+    }
+    let named = |name| open.iter().copied().filter(move |unit| unit.name == name);
+    named(PACKAGE).chain(named(PORTABLE)).try_for_each(|unit| run.begin(unit, 0))?;
+    std::thread::scope(|scope| {
+        let mut others = open.iter().filter(|unit| ![PACKAGE, PORTABLE, SHARED, TIMED].contains(&unit.name));
+        let run = &run;
+        let aside = scope.spawn(move || others.try_for_each(|unit| run.begin(unit, 19)));
+        let suites =
+            load::side_by_side(named(SHARED).take_while(|_| !run.is_over()), &|unit| run.begin(unit, 0));
+        suites.and(aside.join().expect("running units does not panic"))
+    })?;
+    named(TIMED).try_for_each(|unit| run.begin(unit, 0))?;
+    run.report(&units)
+}
+
+struct Run<'a> {
+    repo: &'a Repo,
+    /// The state of the checkout when the run began. A unit that ends on another counts for neither.
+    commit: String,
+    folder: PathBuf,
+    options: &'a Options,
+    began: Instant,
+    is_stopped: AtomicBool,
+}
+
+impl Run<'_> {
+    fn minutes(&self) -> u64 {
+        self.began.elapsed().as_secs() / 60
+    }
+
+    fn is_over(&self) -> bool {
+        self.is_stopped.load(Ordering::Relaxed)
+            || self.options.minutes.is_some_and(|limit| self.minutes() >= limit)
+    }
+
+    /// Runs a unit unless the run is over. Without a release the suites would test an earlier commit's binary.
+    fn begin(&self, unit: &Step, niceness: u8) -> Result<()> {
+        if !self.is_over()
+            && !self.attempt(unit, niceness)?
+            && (unit.name == PACKAGE || !self.options.keep_going)
+        {
+            self.is_stopped.store(true, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
+    /// Returns a unit's last outcome, if that is of this commit.
+    fn outcome(&self, unit: &Step) -> Result<Option<Outcome>> {
+        let last = record::read(&self.folder)?.remove(&key(unit));
+        Ok(last.filter(|last| last.commit == self.tested(unit)))
+    }
+
+    /// Runs a unit, records its outcome, and returns whether it has passed.
+    fn attempt(&self, unit: &Step, niceness: u8) -> Result<bool> {
+        let mut commit = self.tested(unit);
+        if unit.name == PACKAGE {
+            // The fixtures expect one file of each kind.
+            let _ = fs::remove_dir_all(self.folder.join("release"));
+        }
+        eprintln!("== {}: {}", unit.name, key(unit));
+        fs::write(self.log(unit), unit.line() + "\n")?;
+        let log = File::options().append(true).open(self.log(unit))?;
+        let began = Instant::now();
+        // The unit must end when this process is killed, or it would run beside its own repetition.
+        let mut command =
+            unit.under(&format!("setpriv --pdeathsig TERM nice -n {niceness}")).command(self.repo.root());
+        command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        let passed = command.status().context("run setpriv")?.success();
+        let seconds = began.elapsed().as_secs();
+        if passed && unit.name == PACKAGE {
+            let built = self.repo.target_dir()?.join(build::target()).join("release/chronik");
+            fs::copy(&built, self.folder.join("chronik"))
+                .with_context(|| format!("copy {}", built.display()))?;
+        }
+        let after = checkout(self.repo)?;
+        if after != self.commit {
+            commit = format!("{commit}..{after}");
+        }
+        let ended = ask(self.repo, "date --utc +%FT%R")?;
+        record::append(&self.folder, &Outcome { unit: key(unit), passed, commit, seconds, ended })?;
+        eprintln!("== {} after {seconds} s: {}", if passed { "ok" } else { "FAILED" }, key(unit));
+        Ok(passed)
+    }
+
+    /// Names what a unit tests: the commit, and the variables that give a suite another binary or length.
+    fn tested(&self, unit: &Step) -> String {
+        let variables = std::env::vars().filter(|(key, _)| unit.is_suite() && key.starts_with("CHRONIK_"));
+        let mut parts: Vec<_> = variables.map(|(key, value)| format!("+{key}={value}")).collect();
+        parts.sort();
+        self.commit.clone() + &parts.concat()
+    }
+
+    fn log(&self, unit: &Step) -> PathBuf {
+        let key = key(unit);
+        let words = key.split(|letter: char| !letter.is_alphanumeric()).filter(|word| !word.is_empty());
+        self.folder.join(words.collect::<Vec<_>>().join("-") + ".log")
+    }
+
+    fn report(&self, units: &[Step]) -> Result<()> {
+        eprintln!("\nstep          units passed failed minutes  ended (UTC)");
+        let mut open = units.len();
+        for step in units.chunk_by(|one, next| one.name == next.name) {
+            let outcomes = step.iter().map(|unit| self.outcome(unit)).collect::<Result<Vec<_>>>()?;
+            let finished: Vec<_> = outcomes.iter().flatten().collect();
+            eprintln!("{:<13} {}", step[0].name, record::summary(step.len(), &finished));
+            open -= finished.iter().filter(|outcome| outcome.passed).count();
+            for (unit, outcome) in step.iter().zip(&outcomes) {
+                if outcome.as_ref().is_some_and(|outcome| !outcome.passed) {
+                    eprintln!("    failed: {}", self.log(unit).display());
+                }
+            }
+        }
+        let tested = units.last().map(|unit| self.tested(unit)).unwrap_or_default();
+        eprintln!(
+            "{} of {} units have passed on {tested}; this run took {} minutes",
+            units.len() - open,
+            units.len(),
+            self.minutes()
+        );
+        ensure!(open == 0, "{open} units have not passed; run this again to go on");
+        Ok(())
+    }
+}
+
+/// Names the state of the checkout: the commit, and a hash of uncommitted changes.
+fn checkout(repo: &Repo) -> Result<String> {
+    let commit = ask(repo, "git rev-parse --short=8 HEAD")?;
+    let changes = ask(repo, "git --no-optional-locks status --porcelain")? + &ask(repo, "git diff HEAD")?;
+    Ok(if changes.is_empty() {
+        commit
+    } else {
+        format!("{commit}+changes-{}", &sha256(changes.as_bytes())[..6])
+    })
+}
+
+fn ask(repo: &Repo, line: &str) -> Result<String> {
+    Ok(output(&mut Step::new("", line).command(repo.root()))?.trim().to_owned())
+}
+
+/// Identifies a unit in the record.
+fn key(unit: &Step) -> String {
+    format!("{} {}", unit.program, unit.arguments.join(" "))
+}
