@@ -88,6 +88,11 @@ def pytest_collection_finish(session):
         session.items.clear()
 
 
+def pytest_sessionfinish(session, exitstatus):
+    if session.config.option.suites and exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED:
+        session.exitstatus = pytest.ExitCode.OK
+
+
 def pytest_runtest_setup(item):
     if item.get_closest_marker("root") and os.geteuid() != 0:
         pytest.skip("needs root")
