@@ -96,11 +96,8 @@ class Dev:
         self.options = ["-b", printed["bootstrapServers"]]
         if file := printed["commandConfig"]:
             self.options += ["--command-config", file]
-            with open(file) as properties:
-                password = re.search(r'password="(.*)"', properties.read())[1]
-            self.config |= {"security.protocol": "SASL_SSL", "sasl.mechanism": "SCRAM-SHA-512",
-                            "sasl.username": "admin", "sasl.password": password,
-                            "ssl.ca.location": file.replace("client.properties", "ca.pem")}
+            with open(printed["librdkafkaConfig"]) as properties:
+                self.config |= dict(line.strip().split("=", 1) for line in properties)
 
     def chaos(self, line, **process):
         return chronik("chaos", *line.split(), "--url", self.url, **process)
@@ -215,6 +212,20 @@ def test_calls_are_checked(servers):
     assert status() == 200
 
 
+def test_exposed_cluster_serves_under_its_name_after_a_restart(servers):
+    # A socket that is bound to 127.0.0.1 does not answer at this address.
+    host, kept = "127.0.0.2", ["--nodes=1", "--secure", f"--data-dir={servers.directory}/kept"]
+    chronik("dev", "--port=0", *kept, "--", "true")
+    dev = Dev(servers, *kept, f"--expose={host}")
+    assert dev.url.startswith(f"http://{host}:")
+    dev.chaos("restart --node 1")
+    producer = Producer(dev.config)
+    assert [broker.host for broker in producer.list_topics(timeout=proc.DEADLINE).brokers.values()] == [host]
+    producer.produce("orders", "one")
+    assert producer.flush(proc.DEADLINE) == 0
+    assert dev.read("orders", "one") == ["one"]
+
+
 @pytest.mark.long
 def test_acks_1_loses_a_record_at_a_crash(servers):
     dev = Dev(servers)
@@ -232,7 +243,8 @@ def test_acks_1_loses_a_record_at_a_crash(servers):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("arguments", ["--nodes 1", "--nodes 2", "--nodes 3 --secure", "--nodes 5"])
+@pytest.mark.parametrize("arguments", ["--nodes 1", "--nodes 2", "--nodes 3 --secure", "--nodes 5",
+                                       "--secure --expose=127.0.0.2"])
 def test_correct_clients_pass(servers, arguments):
     dev = Dev(servers, f"--chaos={options.seed}", *arguments.split())
     values = [str(number) for number in range(25)]

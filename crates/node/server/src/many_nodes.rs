@@ -74,7 +74,7 @@ pub fn run<T>(
     let runtime = runtime()?;
     let take_listeners = |launch: &mut Launch| {
         let ports = kafka_ports(launch);
-        (launch.config.node_id, launch.held.extract_if(|port, _| ports.contains(port)).collect())
+        (launch.config.node_id, launch.held.extract_if(|port, _| ports.contains_key(port)).collect())
     };
     let listeners: Vec<(NodeId, Held)> = launches.iter_mut().map(take_listeners).collect();
     let nodes = Arc::new(Nodes {
@@ -137,8 +137,8 @@ impl Nodes {
         };
         let stopped = self.runtime.block_on(on_worker(stopping.instrument(launch.span.clone())));
         stopped.context("the node panicked while stopping")?;
-        let reserve = |port: u16| {
-            let socket = bind_socket((Ipv4Addr::LOCALHOST, port).into(), &network)?;
+        let reserve = |(port, address): (u16, Ipv4Addr)| {
+            let socket = bind_socket((address, port).into(), &network)?;
             // Otherwise another process could bind the port as long as this socket does not listen.
             socket.set_reuse_address(false)?;
             Ok((port, socket))
@@ -192,10 +192,11 @@ impl Nodes {
     }
 }
 
-/// Returns the ports of a node's broker and controller listeners.
-fn kafka_ports(launch: &Launch) -> Vec<u16> {
+/// Returns the ports of a node's broker and controller listeners, each with the address that it is bound to.
+fn kafka_ports(launch: &Launch) -> BTreeMap<u16, Ipv4Addr> {
     let listeners = &launch.config.listeners;
-    listeners.broker.iter().chain(&listeners.controller).map(|endpoint| endpoint.port).collect()
+    let endpoints = listeners.broker.iter().chain(&listeners.controller);
+    endpoints.map(|endpoint| (endpoint.port, endpoint.host.parse().unwrap_or(Ipv4Addr::LOCALHOST))).collect()
 }
 
 /// Waits for all nodes to start. Fails as soon as one of them fails.

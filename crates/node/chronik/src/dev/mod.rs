@@ -1,54 +1,48 @@
 //! `chronik dev`: starts a cluster of up to nine nodes in one process, without setup, in about a second.
 //!
-//! Every node is both broker and controller, and listens on the loopback interface. The data is in a temporary
-//! directory that is removed on exit, or in `--data-dir`, where the next run reuses it. A folder in it is the object
+//! Every node is both broker and controller, and listens on the loopback interface unless `--expose` is given. The data
+//! is in a [`temporary`] directory, or in `--data-dir`, where the next run reuses it. A folder in it is the object
 //! store. Configuration from the environment is ignored, so that the cluster is the same on every machine.
 //!
-//! If a command is given, the cluster runs until the command exits, and only the command writes to stdout.
-//! [`chaos`] injects faults, at random or on request.
+//! If a command is given, the cluster runs until the command exits, and only the command writes to stdout. A test
+//! library starts it [`attached`] instead. [`chaos`] injects faults, at random or on request.
 
+mod attached;
 pub mod chaos;
 mod command;
+mod info;
+mod ports;
 mod secure;
+mod temporary;
 
 use std::ffi::OsString;
 use std::io::IsTerminal;
-use std::ops::Range;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Instant;
 
-use anyhow::{Context, Result, bail};
-use chronik_admin::text::{counted, joined, quoted};
-use chronik_admin::{Address, ClientOptions, Security};
-use chronik_broker::Node;
+use anyhow::{Context, Result, bail, ensure};
+use chronik_admin::text::counted;
 use chronik_broker::storage::{Format, InitialVoters, format_directories, new_id};
-use chronik_commands::Printer;
 use chronik_commands::output::print::Output;
-use chronik_config::{BrokerConfig, Layers, NetworkConfig, StoreConfig};
+use chronik_config::StoreConfig;
 use chronik_config_loader as loader;
 use chronik_log::Files;
 use chronik_log::disk::real::RealDisk;
 use chronik_metadata::cluster::InitialLevels;
 use chronik_server as server;
-use chronik_server::{Held, Launch, hold, logging};
+use chronik_server::{Launch, logging};
 use chronik_types::uuid_to_text;
-use serde_json::json;
 
+use attached::Parent;
 use chaos::Chaos;
+use info::{ClusterInfo, announce};
+use ports::{CHAOS_PORT, CONSOLE_PORT, PORT, Ports, REGISTRY_PORT, hold_free, hold_http, hold_ports};
 use secure::Secured;
+use temporary::Temporary;
 
-/// The first port tried for brokers.
-const PORT: u16 = 9092;
-/// The first port tried for the console.
-const CONSOLE_PORT: u16 = 9404;
-/// The first port tried for the schema registry.
-const REGISTRY_PORT: u16 = 8081;
-/// The first port tried for `chronik chaos`.
-const CHAOS_PORT: u16 = 9504;
-/// How many ports are tried.
-const PORTS_TRIED: u16 = 1000;
 /// The replication factor, if there are that many nodes. It is the usual one in production.
 const REPLICAS: u16 = 3;
 /// The config keys that this command sets itself and that `--set` may not override.
@@ -73,15 +67,10 @@ const RESERVED_KEYS: &[&str] = &[
 /// The config keys with which `--set` chooses another object store, or none.
 const STORE_KEYS: &[&str] =
     &["chronik.tier.url", "remote.log.storage.system.enable", "remote.log.storage.manager.class.name"];
-/// The environment variables that pass the bootstrap servers to the command: the common names, Spring Boot's, and
-/// Chronik's.
-const SERVERS: &[&str] = &[
-    "BOOTSTRAP_SERVERS",
-    "KAFKA_BOOTSTRAP_SERVERS",
-    "KAFKA_BROKERS",
-    "SPRING_KAFKA_BOOTSTRAP_SERVERS",
-    "CHRONIK_BOOTSTRAP_SERVER",
-];
+/// Why a command that has succeeded under `--chaos` fails all the same.
+const UNTESTED: &str = "the command succeeded, but --chaos has tested nothing: no client produced to this cluster or \
+    consumed from it. If the results came from a cache, run the tests again without it (go test -count=1, gradle \
+    test --rerun). If the tests start their own cluster, pass --chaos to that one";
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -90,17 +79,22 @@ pub struct Arguments {
     nodes: u16,
     /// Port of the first node; the other nodes use the next ones; 0 lets the system choose [default: the
     /// first free ones from 9092]
-    #[arg(long, short)]
+    #[arg(long, short, default_value_if("attached", "true", "0"))]
     port: Option<u16>,
+    /// Listen on all interfaces, as a container must, and tell clients to connect to this host. Without --secure,
+    /// anyone who reaches the ports can do anything [default: localhost]
+    #[arg(long, value_name = "HOST", num_args = 0..=1, default_missing_value = "localhost", value_parser = parse_host)]
+    expose: Option<String>,
     /// Keep the data in this directory, and reuse the cluster that is already there [default: a temporary directory,
     /// removed on exit]
     #[arg(long, value_name = "DIRECTORY")]
     data_dir: Option<PathBuf>,
-    /// Enable TLS and SASL, with one user, whose --command-config file is printed at startup
+    /// Enable TLS and SASL, with one user, whose files for --command-config and for librdkafka are printed at startup
     #[arg(long)]
     secure: bool,
     /// Inject faults while clients work: move leaders and coordinators, restart nodes, cut connections, force
-    /// rebalances, let locks expire, and lose responses. The same seed makes the same choices [default: a random seed]
+    /// rebalances, let locks expire, and lose responses. The same seed makes the same choices. A command fails if no
+    /// client has produced or consumed [default: a random seed]
     #[arg(long, value_name = "SEED", require_equals = true)]
     #[allow(clippy::option_option, reason = "clap's form of an option whose value may be left out")]
     chaos: Option<Option<u32>>,
@@ -111,6 +105,10 @@ pub struct Arguments {
     /// info,chronik_broker=debug
     #[arg(long, env = "CHRONIK_LOG", value_name = "FILTER", default_value = "warn")]
     log: String,
+    /// For test libraries: take free ports, print the addresses as one line, read faults from stdin, and stop when
+    /// stdin or the parent process ends
+    #[arg(long, conflicts_with = "command")]
+    attached: bool,
     /// A command to run with the cluster, such as your tests. The cluster stops when the command ends, and
     /// the exit code is the command's. BOOTSTRAP_SERVERS and KAFKA_BOOTSTRAP_SERVERS hold the cluster's
     /// address, and SCHEMA_REGISTRY_URL that of its registry; Spring Boot and `chronik` itself need no setting
@@ -118,32 +116,44 @@ pub struct Arguments {
     command: Vec<OsString>,
 }
 
-/// The ports of a node's listeners.
-#[derive(Clone, Copy)]
-struct Ports {
-    broker: u16,
-    controller: u16,
+impl Arguments {
+    /// Returns the name under which clients reach the cluster.
+    fn host(&self) -> &str {
+        self.expose.as_deref().unwrap_or("localhost")
+    }
+
+    /// Returns the address that the ports for clients are bound to.
+    fn bind_address(&self) -> Ipv4Addr {
+        if self.expose.is_some() { Ipv4Addr::UNSPECIFIED } else { Ipv4Addr::LOCALHOST }
+    }
+
+    /// Returns a port for clients as the settings of listeners name it.
+    fn listener(&self, port: u16) -> String {
+        format!("{}:{port}", if self.expose.is_some() { "0.0.0.0" } else { "localhost" })
+    }
 }
 
-/// The cluster's addresses and files, as reported to the user.
-struct ClusterInfo {
-    root: PathBuf,
-    is_temporary: bool,
-    ports: Vec<Ports>,
-    /// The port of the console, which the first node serves for the whole cluster. `None` when a command is run.
-    console: Option<u16>,
-    /// The URL of the first node's schema registry.
-    registry: String,
-    /// The URL that takes requests for faults.
-    chaos: String,
-    /// The client properties file with the credentials, for `--secure`.
-    client_file: Option<PathBuf>,
-    began: Instant,
+fn parse_host(text: &str) -> Result<String> {
+    let is_name = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte));
+    ensure!(
+        is_name && !matches!(text, "" | "0.0.0.0"),
+        "give the host name or IPv4 address that clients connect to, without a port"
+    );
+    Ok(text.to_owned())
 }
 
 /// Runs `chronik dev` until all nodes have stopped. Returns the command's exit code, if a command was given.
 pub fn run(arguments: &Arguments, output: Output) -> Result<ExitCode> {
+    if arguments.attached {
+        serve(arguments, Some(Parent::attach()), output).inspect_err(attached::refuse)
+    } else {
+        serve(arguments, None, output)
+    }
+}
+
+fn serve(arguments: &Arguments, parent: Option<Parent>, output: Output) -> Result<ExitCode> {
     let began = Instant::now();
+    let host = arguments.host();
     let _log = logging::begin(
         &arguments.log,
         std::io::stderr(),
@@ -152,44 +162,39 @@ pub fn run(arguments: &Arguments, output: Output) -> Result<ExitCode> {
     reject_reserved_keys(&arguments.set)?;
     let mut temporary = None;
     let root = match &arguments.data_dir {
-        Some(root) => root.clone(),
-        None => {
-            let made = tempfile::Builder::new().prefix("chronik-dev-").tempdir();
-            let made = made.context("create a temporary directory: name one with --data-dir")?;
-            temporary.insert(made).path().to_owned()
-        }
+        Some(root) => temporary::keep(root)?,
+        None => temporary.insert(Temporary::create()?).path().to_owned(),
     };
     let cluster_id = new_cluster_id(&root, arguments.nodes)?;
-    let secured = arguments.secure.then(|| Secured::prepare(&root, cluster_id.is_some())).transpose()?;
+    let secured =
+        arguments.secure.then(|| Secured::prepare(&root, host, cluster_id.is_some())).transpose()?;
     let mut held = Vec::new();
     let ports = hold_ports(arguments, &mut held)?;
     if arguments.port.is_none() && ports[0].broker != PORT {
         eprintln!(
-            "warning: port {PORT} is in use, so this cluster is at localhost:{}. Clients and commands that are given no \
+            "warning: port {PORT} is in use, so this cluster is at {host}:{}. Clients and commands that are given no \
              address will reach the other program.",
             ports[0].broker
         );
     }
-    let console =
-        arguments.command.is_empty().then(|| hold_http(arguments, CONSOLE_PORT, &mut held[0])).transpose()?;
+    let has_console = arguments.command.is_empty() && !arguments.attached;
+    let console = has_console.then(|| hold_http(arguments, CONSOLE_PORT, &mut held[0])).transpose()?;
     let registry = hold_http(arguments, REGISTRY_PORT, &mut held[0])?;
     if arguments.port != Some(0) && registry != REGISTRY_PORT {
-        eprintln!(
-            "warning: port {REGISTRY_PORT} is in use, so the schema registry is at localhost:{registry}."
-        );
+        eprintln!("warning: port {REGISTRY_PORT} is in use, so the schema registry is at {host}:{registry}.");
     }
     let store = own_store(arguments, &root)?;
     let mut launches = Vec::new();
     for (at, held) in held.into_iter().enumerate() {
         let mut settings = settings(arguments, &root, &ports, at, cluster_id.as_deref());
-        settings.extend(secured.iter().flat_map(Secured::settings));
+        settings.extend(secured.iter().flat_map(|secured| secured.settings(arguments.expose.is_some())));
         settings.extend(store.clone().map(|url| (STORE_KEYS[0], url)));
         if let Some(port) = console.filter(|_| at == 0) {
-            settings.push(("chronik.http.listener", format!("localhost:{port}")));
+            settings.push(("chronik.http.listener", arguments.listener(port)));
         }
         // Every node needs the registry, to validate records and to decide writes when it leads `_schemas`.
-        settings
-            .push(("chronik.registry.listener", format!("localhost:{}", if at == 0 { registry } else { 0 })));
+        let listener = if at == 0 { arguments.listener(registry) } else { "localhost:0".to_owned() };
+        settings.push(("chronik.registry.listener", listener));
         let mut loaded = loader::load_settings(settings, &arguments.set)?;
         if let Some(limit) = chronik_os::memory_limit() {
             loaded.fit_memory(limit / ports.len() as u64);
@@ -218,26 +223,34 @@ pub fn run(arguments: &Arguments, output: Output) -> Result<ExitCode> {
         let span = tracing::info_span!("node", id = at + 1);
         launches.push(Launch { config: loaded.node, file: loaded.file, held, span });
     }
-    let client_file = secured.as_ref().map(Secured::client_file);
-    let registry = format!("{}://localhost:{registry}", if arguments.secure { "https" } else { "http" });
-    let calls = hold_free(arguments.command.is_empty() && arguments.port != Some(0), CHAOS_PORT)?;
+    let registry = format!("{}://{host}:{registry}", if arguments.secure { "https" } else { "http" });
+    let is_predictable = (has_console || arguments.expose.is_some()) && arguments.port != Some(0);
+    let calls = hold_free(arguments.bind_address(), is_predictable, CHAOS_PORT)?;
     // Faults need no login, so in a secure cluster their address is a secret.
     let path = if arguments.secure { format!("/{}", secure::password()) } else { String::new() };
     let place = ClusterInfo {
         root,
         is_temporary: temporary.is_some(),
+        host: host.to_owned(),
         ports,
         console,
         registry,
-        chaos: format!("http://localhost:{}{path}", calls.local_addr()?.port()),
-        client_file,
+        chaos: format!("http://{host}:{}{path}", calls.local_addr()?.port()),
+        client_file: secured.as_ref().map(Secured::client_file),
+        librdkafka_file: secured.as_ref().map(Secured::librdkafka_file),
         began,
     };
+    if let Some(secured) = &secured {
+        secured.write_librdkafka_file(&place.bootstrap())?;
+    }
     let seed = arguments.chaos.map(|seed| seed.unwrap_or_else(rand::random));
     let chaos = Chaos::new(seed, arguments.nodes, output);
     let code = server::run_several(launches, Arc::<Chaos>::clone(&chaos), async |nodes, stop| {
         let _injector = chaos.start(Arc::clone(nodes), place.client_options()?)?;
         let work = async {
+            if let Some(parent) = parent {
+                return parent.serve(&place, &chaos, stop).await.map(|()| ExitCode::SUCCESS);
+            }
             if arguments.command.is_empty() {
                 announce(&place, &nodes.running(), output)?;
                 return stop.await.map(|()| ExitCode::SUCCESS);
@@ -248,13 +261,12 @@ pub fn run(arguments: &Arguments, output: Output) -> Result<ExitCode> {
         tokio::select! {
             biased;
             code = work => code,
-            Err(error) = server::serve_calls(calls, path, move |body| Arc::clone(&called).call(body)) => Err(error),
+            Err(error) = server::serve_calls(calls, host, path, move |body| Arc::clone(&called).call(body)) => Err(error),
         }
     })?;
-    if let Some(temporary) = temporary {
-        let path = temporary.path().to_owned();
-        temporary.close().with_context(|| format!("remove {}", path.display()))?;
-    }
+    temporary.map(Temporary::remove).transpose()?;
+    let has_passed = !arguments.command.is_empty() && code == Some(ExitCode::SUCCESS);
+    ensure!(!(has_passed && chaos.has_tested_nothing()), UNTESTED);
     // No exit code means a stop signal arrived during startup. The command never ran then, which must not count as
     // success.
     Ok(code.unwrap_or(if arguments.command.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }))
@@ -301,67 +313,6 @@ fn new_cluster_id(root: &Path, nodes: u16) -> Result<Option<String>> {
     }
 }
 
-/// Reserves a port for each listener: the requested ones for brokers, and ephemeral ones for controllers.
-fn hold_ports(arguments: &Arguments, held: &mut Vec<Held>) -> Result<Vec<Ports>> {
-    let network = BrokerConfig::resolve(&Layers::none()).network;
-    let mut next = match arguments.port {
-        None => PORT..PORT.saturating_add(PORTS_TRIED),
-        Some(0) => 0..0,
-        Some(first) => first..first.saturating_add(arguments.nodes),
-    };
-    let mut ports = Vec::new();
-    for _ in 0..arguments.nodes {
-        let broker = match arguments.port {
-            Some(0) => hold(0, &network)?,
-            None => first_free(&mut next, &network)?,
-            Some(_) => {
-                let port = next.next().context("--port: there are not enough ports after it")?;
-                hold(port, &network).with_context(|| {
-                    format!(
-                        "listen on localhost:{port}: is a broker running there? Leave out --port to take free ports"
-                    )
-                })?
-            }
-        };
-        let controller = hold(0, &network).context("find a free port")?;
-        let both = Ports { broker: broker.local_addr()?.port(), controller: controller.local_addr()?.port() };
-        ports.push(both);
-        held.push(Held::from([(both.broker, broker), (both.controller, controller)]));
-    }
-    Ok(ports)
-}
-
-/// Reserves a port for the console or the registry: the first free one from `first`.
-fn hold_http(arguments: &Arguments, first: u16, held: &mut Held) -> Result<u16> {
-    let listener = hold_free(arguments.port != Some(0), first)?;
-    let port = listener.local_addr()?.port();
-    held.insert(port, listener);
-    Ok(port)
-}
-
-/// Reserves the first free port from `first` if the port must be `predictable`, and otherwise any.
-fn hold_free(predictable: bool, first: u16) -> Result<std::net::TcpListener> {
-    let network = BrokerConfig::resolve(&Layers::none()).network;
-    if predictable {
-        first_free(&mut (first..first.saturating_add(PORTS_TRIED)), &network)
-    } else {
-        hold(0, &network)
-    }
-}
-
-fn first_free(ports: &mut Range<u16>, network: &NetworkConfig) -> Result<std::net::TcpListener> {
-    let mut last = None;
-    for port in ports {
-        match hold(port, network) {
-            Ok(listener) => return Ok(listener),
-            Err(error) => last = Some(error),
-        }
-    }
-    Err(last
-        .context("no port is left")?
-        .context(format!("no free port from {PORT} on: choose one with --port")))
-}
-
 /// Returns one node's configuration, without the user's `--set` overrides.
 fn settings(
     arguments: &Arguments,
@@ -376,12 +327,25 @@ fn settings(
         .map(|(at, node)| format!("{}@localhost:{}", at + 1, node.controller))
         .collect();
     let replicas = arguments.nodes.min(REPLICAS);
-    let Ports { broker, controller } = ports[at];
+    let Ports { broker, controller, internal } = ports[at];
     let protocol = if arguments.secure { "SASL_SSL" } else { "PLAINTEXT" };
+    let between_nodes = if internal.is_some() { "INTERNAL" } else { protocol };
+    let internal = internal.map(|port| format!(",INTERNAL://localhost:{port}")).unwrap_or_default();
     let mut settings = vec![
         ("node.id", (at + 1).to_string()),
         ("process.roles", "broker,controller".to_owned()),
-        ("listeners", format!("{protocol}://localhost:{broker},CONTROLLER://localhost:{controller}")),
+        (
+            "listeners",
+            format!(
+                "{protocol}://{}{internal},CONTROLLER://localhost:{controller}",
+                arguments.listener(broker)
+            ),
+        ),
+        (
+            "listener.security.protocol.map",
+            format!("{protocol}:{protocol},INTERNAL:{protocol},CONTROLLER:{protocol}"),
+        ),
+        ("inter.broker.listener.name", between_nodes.to_owned()),
         ("controller.listener.names", "CONTROLLER".to_owned()),
         ("controller.quorum.voters", voters.join(",")),
         ("log.dirs", node_dir(root, at).display().to_string()),
@@ -394,104 +358,14 @@ fn settings(
         // In development there is no need to wait for more members to join a group.
         ("group.initial.rebalance.delay.ms", "0".to_owned()),
     ];
+    if let Some(host) = &arguments.expose {
+        settings.extend([
+            ("advertised.listeners", format!("{protocol}://{host}:{broker}{internal}")),
+            ("chronik.console.hosts", host.clone()),
+            // Requests to a published port come from an address that the container engine chooses.
+            ("chronik.console.networks", "0.0.0.0/0".to_owned()),
+        ]);
+    }
     settings.extend(cluster_id.map(|id| ("cluster.id", id.to_owned())));
     settings
-}
-
-impl ClusterInfo {
-    fn bootstrap(&self) -> String {
-        joined(self.ports.iter().map(|node| format!("localhost:{}", node.broker)), ",")
-    }
-
-    /// Returns the options of a client that may do everything.
-    fn client_options(&self) -> Result<ClientOptions> {
-        let address = |node: &Ports| Address { host: "localhost".to_owned(), port: node.broker };
-        let security = self.client_file.as_ref().map(|file| Security::of_file(&file.to_string_lossy()));
-        Ok(ClientOptions {
-            bootstrap: self.ports.iter().map(address).collect(),
-            timeout: chaos::TIMEOUT,
-            security: security.transpose()?,
-        })
-    }
-
-    /// Returns the environment variables through which the command finds the cluster. `None` unsets a variable that
-    /// would point to another cluster.
-    fn environment(&self) -> Vec<(&'static str, Option<OsString>)> {
-        let servers = OsString::from(self.bootstrap());
-        let mut environment: Vec<_> = SERVERS.iter().map(|name| (*name, Some(servers.clone()))).collect();
-        environment.push(("SCHEMA_REGISTRY_URL", Some(self.registry.clone().into())));
-        environment.push((chaos::ask::URL_VARIABLE, Some(self.chaos.clone().into())));
-        environment.push(("CHRONIK_COMMAND_CONFIG", self.client_file.as_ref().map(OsString::from)));
-        environment.push(("CHRONIK_PROFILE", None));
-        environment
-    }
-
-    /// Returns the environment variables without which `chronik` commands would miss this cluster.
-    fn exports(&self) -> Vec<(&'static str, String)> {
-        let has_usual_chaos = self.chaos == format!("http://localhost:{CHAOS_PORT}");
-        let all = [
-            (self.ports[0].broker != PORT).then(|| ("CHRONIK_BOOTSTRAP_SERVER", self.bootstrap())),
-            self.client_file.as_ref().map(|file| ("CHRONIK_COMMAND_CONFIG", file.display().to_string())),
-            (!has_usual_chaos).then(|| (chaos::ask::URL_VARIABLE, self.chaos.clone())),
-        ];
-        all.into_iter().flatten().collect()
-    }
-}
-
-/// Prints the bootstrap servers, the data directory and the console's address.
-fn announce(place: &ClusterInfo, nodes: &[Arc<Node>], output: Output) -> Result<()> {
-    let bootstrap = place.bootstrap();
-    let millis = place.began.elapsed().as_millis() as u64;
-    let mut printer = Printer::stdout(output);
-    let each = place.ports.iter().enumerate().map(|(at, Ports { broker, controller })| {
-        json!({
-            "id": at + 1,
-            "broker": format!("localhost:{broker}"),
-            "controller": format!("localhost:{controller}"),
-            "dataDir": node_dir(&place.root, at),
-        })
-    });
-    printer.item(&json!({
-        "bootstrapServers": bootstrap,
-        "clusterId": nodes.first().map(|node| node.cluster_id().to_string()),
-        "nodes": each.collect::<Vec<_>>(),
-        "console": place.console.map(|port| format!("http://localhost:{port}")),
-        "schemaRegistry": place.registry,
-        "icebergCatalog": format!("{}/iceberg", place.registry),
-        "chaosUrl": place.chaos,
-        "dataDir": place.root,
-        "commandConfig": place.client_file,
-        "temporary": place.is_temporary,
-        "millis": millis,
-    }))?;
-    let kept = if place.is_temporary { "removed at the end" } else { "kept" };
-    printer.line(format!("{} ready after {millis} ms; stop with Ctrl-C", counted(nodes.len(), "node")))?;
-    printer.line("")?;
-    let rows = [
-        ("bootstrap servers", Some(bootstrap)),
-        ("console", place.console.map(|port| format!("http://localhost:{port}"))),
-        ("schema registry", Some(place.registry.clone())),
-        ("iceberg catalog", Some(format!("{}/iceberg", place.registry))),
-        ("faults on request", Some(place.chaos.clone())),
-        (
-            "user",
-            place
-                .client_file
-                .as_ref()
-                .map(|file| format!("{}, with --command-config {}", secure::USER, file.display())),
-        ),
-        ("data", Some(format!("{}, {kept}", place.root.display()))),
-    ];
-    for (name, value) in rows.into_iter().filter_map(|(name, value)| Some((name, value?))) {
-        printer.line(format!("{name:>19}: {value}"))?;
-    }
-    let exports = place.exports();
-    if !exports.is_empty() {
-        printer.line("")?;
-        printer.line("To use this cluster with `chronik` commands in another shell:")?;
-    }
-    for (name, value) in exports {
-        printer.line(format!("  export {name}={}", quoted(&value)))?;
-    }
-    printer.flush()
 }

@@ -1,5 +1,5 @@
 //! `chronik dev --secure`: generates what a cluster with TLS, SASL and ACLs needs: a CA, a certificate for the nodes, a
-//! super user, and that user's client properties.
+//! super user, and that user's client properties for Java and for librdkafka.
 //!
 //! The files are stored next to the cluster's data and reused by the next run.
 
@@ -22,6 +22,8 @@ use crate::first_users;
 /// The name of the super user.
 pub const USER: &str = "admin";
 const PASSWORD_BYTES: usize = 15;
+/// The file with the name, besides `localhost`, for which the nodes' certificate is valid.
+const HOST_FILE: &str = "host";
 
 /// The certificates and credentials of a secure development cluster.
 pub struct Secured {
@@ -33,24 +35,27 @@ pub struct Secured {
 }
 
 impl Secured {
-    /// Generates the certificates and the user, if the cluster is new. Files from a failed first start are replaced.
+    /// Generates the certificates and the user, if the cluster is new. Files from a failed first start are replaced,
+    /// and so are certificates that are not valid for `host`.
     ///
     /// # Errors
     /// The files cannot be written, or the cluster was created without `--secure`.
-    pub fn prepare(root: &Path, is_new: bool) -> Result<Secured> {
+    pub fn prepare(root: &Path, host: &str, is_new: bool) -> Result<Secured> {
         let mut secured = Secured { dir: root.join("secure"), node_password: password(), users: Vec::new() };
-        if !is_new {
-            if secured.client_file().exists() {
-                return Ok(secured);
-            }
+        if !is_new && !secured.client_file().exists() {
             bail!(
                 "{} holds a cluster that was made without --secure: choose another --data-dir",
                 root.display()
             );
         }
         fs::create_dir_all(&secured.dir).with_context(|| format!("make {}", secured.dir.display()))?;
-        secured.make_certificates().context("make certificates")?;
-        secured.make_user()?;
+        let certified = fs::read_to_string(secured.dir.join(HOST_FILE)).unwrap_or_default();
+        if is_new || !(host == "localhost" || host == certified) {
+            secured.make_certificates(host).context("make certificates")?;
+        }
+        if is_new {
+            secured.make_user()?;
+        }
         Ok(secured)
     }
 
@@ -59,45 +64,73 @@ impl Secured {
         self.dir.join("client.properties")
     }
 
+    /// Returns the path of the file for librdkafka, as `kcat -F` reads it.
+    pub fn librdkafka_file(&self) -> PathBuf {
+        self.dir.join("librdkafka.properties")
+    }
+
+    /// Writes that file. Every run does so, because the ports may change.
+    pub fn write_librdkafka_file(&self, bootstrap: &str) -> Result<()> {
+        let path = self.client_file();
+        let java = fs::read_to_string(&path).with_context(|| format!("read {}", path.display()))?;
+        let password = java.split_once("password=\"").and_then(|(_, rest)| rest.split('"').next());
+        let password = password
+            .with_context(|| format!("{} has no password: choose another --data-dir", path.display()))?;
+        let properties = format!(
+            "bootstrap.servers={bootstrap}\n\
+             security.protocol=SASL_SSL\n\
+             sasl.mechanism=SCRAM-SHA-512\n\
+             sasl.username={USER}\n\
+             sasl.password={password}\n\
+             ssl.ca.location={}\n",
+            self.dir.join("ca.pem").display()
+        );
+        self.write("librdkafka.properties", &properties)
+    }
+
     /// Returns the security settings for every node.
-    pub fn settings(&self) -> Vec<(&'static str, String)> {
+    pub fn settings(&self, has_internal_listener: bool) -> Vec<(&'static str, String)> {
         let of = |name: &str| self.dir.join(name).display().to_string();
         let jaas = format!(
             "org.apache.kafka.common.security.plain.PlainLoginModule required username=\"node\" password=\"{0}\" user_node=\"{0}\";",
             self.node_password
         );
-        vec![
-            ("listener.security.protocol.map", "SASL_SSL:SASL_SSL,CONTROLLER:SASL_SSL".to_owned()),
-            ("inter.broker.listener.name", "SASL_SSL".to_owned()),
+        let mut settings = vec![
             ("sasl.enabled.mechanisms", "SCRAM-SHA-512,SCRAM-SHA-256,PLAIN".to_owned()),
             ("sasl.mechanism.inter.broker.protocol", "PLAIN".to_owned()),
             ("sasl.mechanism.controller.protocol", "PLAIN".to_owned()),
             ("listener.name.sasl_ssl.plain.sasl.jaas.config", jaas.clone()),
-            ("listener.name.controller.plain.sasl.jaas.config", jaas),
+            ("listener.name.controller.plain.sasl.jaas.config", jaas.clone()),
             ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer".to_owned()),
             ("super.users", format!("User:node;User:{USER}")),
             ("ssl.keystore.type", "PEM".to_owned()),
             ("ssl.keystore.location", of("node.pem")),
             ("ssl.truststore.type", "PEM".to_owned()),
             ("ssl.truststore.location", of("ca.pem")),
-        ]
+        ];
+        settings
+            .extend(has_internal_listener.then_some(("listener.name.internal.plain.sasl.jaas.config", jaas)));
+        settings
     }
 
-    fn make_certificates(&self) -> Result<()> {
+    fn make_certificates(&self, host: &str) -> Result<()> {
         let mut authority = CertificateParams::new(Vec::new())?;
         authority.distinguished_name.push(DnType::CommonName, "chronik dev");
         authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         authority.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         // The CA's key is not saved, since it signs only this one certificate.
         let authority = CertifiedIssuer::self_signed(authority, KeyPair::generate()?)?;
-        let mut node = CertificateParams::new(["localhost", "127.0.0.1", "::1"].map(str::to_owned))?;
+        let mut names = [host, "localhost", "127.0.0.1", "::1"].map(str::to_owned).to_vec();
+        names.dedup();
+        let mut node = CertificateParams::new(names)?;
         node.distinguished_name.push(DnType::CommonName, "localhost");
         node.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         let key = KeyPair::generate()?;
         let certificate = node.signed_by(&key, &authority)?;
         self.write("ca.pem", &authority.pem())?;
-        self.write("node.pem", &format!("{}{}", key.serialize_pem(), certificate.pem()))
+        self.write("node.pem", &format!("{}{}", key.serialize_pem(), certificate.pem()))?;
+        self.write(HOST_FILE, host)
     }
 
     fn make_user(&mut self) -> Result<()> {

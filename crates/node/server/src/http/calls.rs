@@ -1,15 +1,16 @@
-//! The port on which `chronik dev` takes requests for faults: one path, to which programs on this machine post JSON.
+//! The port on which `chronik dev` takes requests for faults: one path, to which programs post JSON.
 //!
 //! No web page may use it. A browser sends `Origin` with every POST, and a page whose name resolves to this machine
 //! cannot change `Host`.
 
 use std::convert::Infallible;
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::extract::{Request, State};
-use axum::middleware::map_request;
+use axum::middleware::map_request_with_state;
 use axum::routing::post;
 use bytes::Bytes;
 use chronik_console::host;
@@ -37,16 +38,18 @@ pub enum Answer {
 
 type Call = Arc<dyn Fn(Bytes) -> BoxFuture<'static, Answer> + Send + Sync>;
 
-/// Passes the body of each POST to `path` to `call`, until the future is dropped.
+/// Passes the body of each POST to `path` to `call`, until the future is dropped. Callers name this machine by its
+/// address, as `localhost`, or as `own_host`.
 ///
 /// # Errors
 /// The listener cannot be used.
 pub async fn serve_calls<F: Future<Output = Answer> + Send + 'static>(
     listener: std::net::TcpListener,
+    own_host: &str,
     path: String,
     call: impl Fn(Bytes) -> F + Send + Sync + 'static,
 ) -> anyhow::Result<Infallible> {
-    let routes = routes(&path, Arc::new(move |body| call(body).boxed()));
+    let routes = routes(own_host, &path, Arc::new(move |body| call(body).boxed()));
     let mut listener = PageListener::new(TcpListener::from_std(listener)?);
     let mut connections = JoinSet::new();
     loop {
@@ -61,21 +64,24 @@ pub async fn serve_calls<F: Future<Output = Answer> + Send + 'static>(
     }
 }
 
-fn routes(path: &str, call: Call) -> Router {
+fn routes(own_host: &str, path: &str, call: Call) -> Router {
     let advice = "use the address that `chronik dev` gives, with its path";
     let routes = if path.is_empty() { Router::new() } else { Router::new().route(path, post(answer)) };
     routes
         .route(&format!("{path}/"), post(answer))
         .fallback(move || async move { refusal(StatusCode::NOT_FOUND, advice) })
-        .layer(map_request(refuse_web_pages))
+        .layer(map_request_with_state(Arc::<str>::from(own_host), refuse_web_pages))
         .with_state(call)
 }
 
-async fn refuse_web_pages(request: Request) -> Result<Request, Response> {
+async fn refuse_web_pages(State(own_host): State<Arc<str>>, request: Request) -> Result<Request, Response> {
     let (head, body) = request.into_parts();
-    let is_local = matches!(host(&head).split(':').next(), Some("localhost" | "127.0.0.1"));
-    if !is_local || head.headers.contains_key(header::ORIGIN) {
-        return Err(refusal(StatusCode::FORBIDDEN, "call this port as localhost, and not from a web page"));
+    let name = host(&head).split(':').next().unwrap_or_default();
+    let is_own =
+        name == "localhost" || name.eq_ignore_ascii_case(&own_host) || name.parse::<Ipv4Addr>().is_ok();
+    if !is_own || head.headers.contains_key(header::ORIGIN) {
+        let advice = format!("call this port as {own_host}, and not from a web page");
+        return Err(refusal(StatusCode::FORBIDDEN, &advice));
     }
     Ok(Request::from_parts(head, body))
 }

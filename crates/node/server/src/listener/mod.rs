@@ -131,12 +131,12 @@ fn bind_for(
     Ok(BoundListener { configured, endpoint, kind, is_http: false, listener, guard, open: AtomicU32::new(0) })
 }
 
-/// Reserves a loopback port for a node that is about to start. Port 0 lets the system choose.
+/// Reserves a port for a node that is about to start. Port 0 lets the system choose.
 ///
 /// # Errors
 /// The port cannot be bound.
-pub fn hold(port: u16, network: &NetworkConfig) -> anyhow::Result<std::net::TcpListener> {
-    Ok(listen(SocketAddr::from((Ipv4Addr::LOCALHOST, port)), network)?)
+pub fn hold(address: Ipv4Addr, port: u16, network: &NetworkConfig) -> anyhow::Result<std::net::TcpListener> {
+    Ok(listen(SocketAddr::from((address, port)), network)?)
 }
 
 /// Listens on the host's first address, or with both IPv4 and IPv6 on all interfaces if the host is empty. There is no

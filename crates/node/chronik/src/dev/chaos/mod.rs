@@ -5,7 +5,7 @@
 //! [`inject`]s the faults one after the other, so at most one node is down.
 
 pub mod ask;
-mod fault;
+pub mod fault;
 mod inject;
 mod schedule;
 mod tap;
@@ -54,6 +54,8 @@ struct State {
     clients: Vec<(i32, oneshot::Sender<()>)>,
     /// The node whose responses to other nodes are lost, because it is about to crash.
     isolated: Option<i32>,
+    /// Whether a client has sent a request that can meet a fault.
+    has_seen_request: bool,
     is_over: bool,
 }
 
@@ -72,7 +74,7 @@ struct Job {
 }
 
 enum Waiter {
-    /// An HTTP call, which gets the outcome.
+    /// Whoever has asked for the fault, and gets the outcome.
     Call(oneshot::Sender<Result<String>>),
     Tap(Release),
 }
@@ -110,23 +112,31 @@ impl Chaos {
 
     /// Answers an HTTP call, whose body is a [`Fault`].
     pub async fn call(self: Arc<Self>, body: Bytes) -> Answer {
-        let mut fault: Fault = match serde_json::from_slice(&body) {
+        let fault = match serde_json::from_slice(&body) {
             Ok(fault) => fault,
             Err(error) => return Answer::Invalid(format!("the body is not a fault: {error}")),
         };
-        fault.at = fault.at.or((fault.kind == Kind::LoseResponse).then_some(Trigger::Produce));
-        if let Some(trigger) = fault.at {
-            self.state.lock().armed.push(fault);
-            return Answer::Done(
-                json!({ "message": format!("the fault waits for the next {trigger} request") }),
-            );
-        }
-        let (sender, outcome) = oneshot::channel();
-        self.submit(Occasion { fault, request: None, number: None }, Waiter::Call(sender));
-        match outcome.await.context("the cluster is stopping").flatten() {
+        match self.request(fault).await {
             Ok(message) => Answer::Done(json!({ "message": message })),
             Err(error) => Answer::Failed(format_error(&error)),
         }
+    }
+
+    /// Injects a fault, or lets it wait for its request. Returns what has happened.
+    pub async fn request(&self, mut fault: Fault) -> Result<String> {
+        fault.at = fault.at.or((fault.kind == Kind::LoseResponse).then_some(Trigger::Produce));
+        if let Some(trigger) = fault.at {
+            self.state.lock().armed.push(fault);
+            return Ok(format!("the fault waits for the next {trigger} request"));
+        }
+        let (sender, outcome) = oneshot::channel();
+        self.submit(Occasion { fault, request: None, number: None }, Waiter::Call(sender));
+        outcome.await.context("the cluster is stopping")?
+    }
+
+    /// Whether random faults were asked for, and no client has sent a request that could have met one.
+    pub fn has_tested_nothing(&self) -> bool {
+        self.seed.is_some() && !self.state.lock().has_seen_request
     }
 
     /// Whether any request can meet a fault at the moment.
@@ -137,6 +147,7 @@ impl Chaos {
     /// Returns the fault that a request meets, if any.
     fn meet(&self, request: Request) -> Option<Occasion> {
         let mut state = self.state.lock();
+        state.has_seen_request = true;
         if let Some(at) = state.armed.iter().position(|fault| fault.waits_for(&request)) {
             let fault = state.armed.remove(at).aimed_at(&request);
             return Some(Occasion { fault, request: Some(request), number: None });
