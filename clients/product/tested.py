@@ -102,7 +102,7 @@ def sections():
             ("ClickHouse, as chDB", install.CHDB,
              "its Kafka engine reads Avro through the registry, and writes", "compat/clickhouse*"),
             ("Spring Boot", pinned("../docs/use/testing.md", r"starter-parent</artifactId>\s*<version>"),
-             "a template and a listener", "product/testing*"),
+             "a template and a listener", "ship/libraries*"),
         ],
         "Schemas": [
             ("confluent-kafka's serializers for Python", confluent,

@@ -25,6 +25,7 @@ def release(tmp_path_factory):
         folder = pathlib.Path(given).resolve()
     else:
         install.apt("busybox", "busybox-static")
+        install.apt("mvn", "maven")
         folder = tmp_path_factory.mktemp("release")
         install.xtask("release", "--out", folder, *sized(["--uncompressed"], []), is_shipped=options.long)
     return find

@@ -51,7 +51,7 @@ def test_binary_needs_no_newer_glibc_than_the_docs_name(release, unpacked):
 
 
 def test_helm_reads_the_chart(release):
-    rendered = proc.run([install.kubernetes() / "helm", "template", "kafka", release("chronik-*.tgz"),
+    rendered = proc.run([install.kubernetes() / "helm", "template", "kafka", release("chronik-[0-9]*.tgz"),
                          "--kube-version=1.34", "--set=image.repository=registry.example/chronik"])
     assert f"registry.example/chronik:{VERSION}" in rendered
 
@@ -87,7 +87,7 @@ def test_wheel_has_the_command_and_the_fixture_of_the_docs(release, tmp_path):
     (tmp_path / "test_with_fixture.py").write_text(example)
     site = tmp_path / "site"
     proc.run([sys.executable, "-m", "pip", "install", "--no-index", "--target", site, release("*.whl")])
-    env = {"PYTHONPATH": site}
+    env = {"PYTHONPATH": site, "CHRONIK_BIN": ""}
     assert "Usage: chronik" in proc.run([site / "bin/chronik", "--help"], env=env)
     assert "2 passed" in proc.run([sys.executable, "-m", "pytest", "test_with_fixture.py"], cwd=tmp_path, env=env)
 

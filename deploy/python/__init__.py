@@ -1,44 +1,61 @@
 """The `chronik` binary, and clusters of it for tests."""
 
 import contextlib
-import dataclasses
 import os
 import pathlib
 import subprocess
 import sys
+import threading
 
 BINARY = pathlib.Path(__file__).with_name("chronik")
-# `chronik dev` stops when its command ends. This one prints the addresses and waits for a line or the end of its
-# input, so the cluster also stops if Python is killed.
-_WAIT = 'echo "$BOOTSTRAP_SERVERS $SCHEMA_REGISTRY_URL $CHRONIK_CHAOS_URL"; read -r line'
 
 
-@dataclasses.dataclass(frozen=True)
 class Cluster:
-    """The addresses of a running cluster."""
+    """A running cluster, with `bootstrap_servers`, `schema_registry_url` and `chaos_url`.
 
-    bootstrap_servers: str
-    schema_registry_url: str
-    chaos_url: str
+    `environment` has all the variables that `chronik dev` gives to a command.
+    """
+
+    def __init__(self, process):
+        self._process = process
+        self._lock = threading.Lock()
+        self.environment = dict(pair.split("=", 1) for pair in self._answer().split("\t"))
+        self.bootstrap_servers = self.environment["BOOTSTRAP_SERVERS"]
+        self.schema_registry_url = self.environment["SCHEMA_REGISTRY_URL"]
+        self.chaos_url = self.environment["CHRONIK_CHAOS_URL"]
+
+    def inject(self, fault):
+        """Injects a fault, written as for `chronik chaos`, such as "crash --node 2". Returns what has happened."""
+        with self._lock:
+            print(fault.replace("\n", " "), file=self._process.stdin, flush=True)
+            return self._answer()
+
+    def _answer(self):
+        status, _, text = self._process.stdout.readline().rstrip("\n").partition(" ")
+        if status != "ok":
+            raise RuntimeError(f"chronik dev: {text or 'it has ended; the reason is on stderr'}")
+        return text
 
 
 @contextlib.contextmanager
-def cluster(nodes=3, settings=None):
+def cluster(nodes=3, settings=None, options=()):
     """Starts a cluster on free ports and yields its `Cluster`. Afterwards it stops the cluster and deletes its data.
 
-    `settings` maps keys of `server.properties` to values. The nodes' warnings go to stderr.
+    `settings` maps keys of `server.properties` to values, and `options` lists other options of `chronik dev`, such as
+    "--chaos". The nodes' warnings go to stderr.
     """
-    command = [BINARY, "dev", "--port=0", f"--nodes={nodes}"]
+    command = [os.environ.get("CHRONIK_BIN") or BINARY, "dev", "--attached", f"--nodes={nodes}", *options]
     command += [f"--set={key}={value}" for key, value in (settings or {}).items()]
-    process = subprocess.Popen([*command, "--", "/bin/sh", "-c", _WAIT], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
-                               text=True)
     try:
-        addresses = process.stdout.readline().split()
-        if not addresses:
-            raise RuntimeError(f"chronik dev ended with exit code {process.wait()}; the reason is on stderr")
-        yield Cluster(*addresses)
+        process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, encoding="utf-8")
+    except OSError as error:
+        raise RuntimeError(f"{error}: name a `chronik` binary for this machine in CHRONIK_BIN") from error
+    try:
+        yield Cluster(process)
     finally:
-        process.communicate("\n")
+        process.communicate("stop\n")
+    if process.returncode:
+        raise RuntimeError(f"chronik dev ended with exit code {process.returncode}; the reason is on stderr")
 
 
 def main():

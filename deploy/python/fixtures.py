@@ -7,6 +7,6 @@ from . import cluster
 
 @pytest.fixture
 def chronik_cluster():
-    """A new cluster of three nodes, with `bootstrap_servers`, `schema_registry_url` and `chaos_url`."""
+    """A new cluster of three nodes, with `bootstrap_servers`, `schema_registry_url` and `inject`."""
     with cluster() as running:
         yield running

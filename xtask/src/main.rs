@@ -51,8 +51,10 @@ enum Command {
     Search(search::Options),
     /// Build the binary and one container image, without a container engine
     Image(image::Options),
-    /// Build a release into a folder: archive, .deb, images, chart, wheel, symbols, licences, SBOM and checksums
+    /// Build a release into a folder: archive, .deb, images, chart, test libraries, symbols, licences, SBOM and checksums
     Release(release::Options),
+    /// Build only the jar, the npm package or the wheel, each with the binary
+    Package(release::package::Options),
     /// Build the documentation site into target/site
     Site(site::Options),
     /// Compare Chronik with its peers under the same load; see also `bench volumes` and `bench distance`
@@ -79,6 +81,7 @@ fn run(command: Command) -> Result<()> {
         Command::Search(options) => search::run(&options),
         Command::Image(options) => image::run(&options),
         Command::Release(options) => release::run(&options),
+        Command::Package(options) => release::package::run(&options),
         Command::Site(options) => site::run(&options),
         Command::Bench(options) => bench::run(&options),
     }

@@ -6,7 +6,10 @@
 
 mod crates;
 mod deb;
+mod jar;
 mod licences;
+mod npm;
+pub mod package;
 mod sbom;
 mod wheel;
 
@@ -103,8 +106,7 @@ pub fn run(options: &Options) -> Result<()> {
     let name = format!("chronik-{version}-{OS}-{ARCH}");
     folder.write(&format!("{name}.tar.gz"), &tar_gz(&archive(&repo, &parts, &name)?, compression)?)?;
     folder.write(&format!("{name}.cdx.json"), &sbom::build(&repo, &crates, &parts.binary.program)?)?;
-    let (name, wheel) = wheel::build(&repo, &parts)?;
-    folder.write(&name, &wheel)?;
+    package::write_all(&repo, &parts, &mut folder)?;
     if build::IS_LINUX {
         write_linux_files(&repo, parts, &options.choice, &mut folder)?;
     }

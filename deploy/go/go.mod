@@ -1,0 +1,3 @@
+module chroniktest
+
+go 1.21
