@@ -38,6 +38,17 @@ pub enum UnfitFileSystem {
     Network,
 }
 
+/// A mounted file system, or a mounted part of one.
+#[derive(Clone, Debug)]
+pub struct Mount {
+    /// Where it is mounted.
+    pub point: String,
+    /// The path of the mounted directory within its file system.
+    pub source: String,
+    /// Whether it is a `tmpfs`.
+    pub is_memory: bool,
+}
+
 /// What a process uses. A field is `None` if the system does not report it.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ProcessUsage {

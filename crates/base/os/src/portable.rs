@@ -147,3 +147,8 @@ pub fn memory_limit() -> Option<u64> {
 pub fn limit_descriptors(_pid: Pid, _limit: Option<u64>) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }
+
+/// Returns `None`: POSIX has no list of mounts.
+pub fn mounts() -> Option<Vec<crate::Mount>> {
+    None
+}

@@ -8,6 +8,7 @@
 use std::fs;
 
 use anyhow::{Context, Result};
+use chronik_config::{Scope, find};
 
 /// Variables that are not config keys.
 const OTHERS: &[&str] = &["KAFKA_HEAP_OPTS", "KAFKA_OPTS", "KAFKA_VERSION", "KAFKA_HOME", "KAFKA_DEBUG"];
@@ -99,6 +100,13 @@ fn key(variable: &str) -> Option<String> {
         rest = &rest[at + run..];
     }
     key.push_str(&rest.to_lowercase());
+    if variable.starts_with("KAFKA_CFG_") {
+        // Bitnami's image has no spelling for an underscore, but knows these two names of listeners.
+        let joined = key.replace(".sasl.ssl.", ".sasl_ssl.").replace(".sasl.plaintext.", ".sasl_plaintext.");
+        if find(Scope::Broker, &joined).is_some() {
+            return Some(joined);
+        }
+    }
     Some(key)
 }
 
@@ -128,6 +136,10 @@ mod tests {
         assert_eq!(key("KAFKA_LOG_DIRS").as_deref(), Some("log.dirs"));
         assert_eq!(key("KAFKA_NODE_ID").as_deref(), Some("node.id"));
         assert_eq!(key("KAFKA_CFG_NODE_ID").as_deref(), Some("node.id"));
+        assert_eq!(
+            key("KAFKA_CFG_LISTENER_NAME_SASL_SSL_SSL_CLIENT_AUTH").as_deref(),
+            Some("listener.name.sasl_ssl.ssl.client.auth")
+        );
         assert_eq!(key("KAFKA_A__B").as_deref(), Some("a_b"));
         assert_eq!(key("KAFKA_A___B").as_deref(), Some("a-b"));
         assert_eq!(key("KAFKA_CLUSTER_ID").as_deref(), Some("cluster.id"));

@@ -5,6 +5,7 @@
 //! causes a warning. Checks that need key stores or dynamic configs are in [`validate`].
 
 mod builtin;
+mod container;
 mod environment;
 mod hosts;
 mod jaas;
@@ -23,6 +24,7 @@ use chronik_config::{ConfigError, NodeConfig, PLUGIN_PREFIXES, Scope, concern, f
 use chronik_net::jvm::{self, JvmOptions};
 use chronik_types::properties;
 
+use container::Container;
 use review::WRONG;
 pub use review::{Remark, Verdict};
 pub use settings::Origin;
@@ -70,6 +72,32 @@ pub fn load(arguments: &Arguments) -> Result<Loaded> {
     load_with(arguments, &jvm::environment(), &hosts::own_name())
 }
 
+/// Like [`load`], for a command that writes to the node's directories. In a container that runs as root, this starts
+/// the program anew as their owner, so the caller must have had no effect yet.
+///
+/// # Errors
+/// As [`load`]; or the container runs as another user than the owner.
+pub fn load_as_owner(arguments: &Arguments) -> Result<Loaded> {
+    let loaded = load(arguments)?;
+    if let Some(container) = Container::detect(arguments, &jvm::environment())? {
+        container.become_owner(&loaded.node)?;
+    }
+    Ok(loaded)
+}
+
+/// Like [`load_as_owner`], for a node that starts.
+///
+/// # Errors
+/// As [`load_as_owner`]; or the node would start without data or settings that are mounted in its container.
+pub fn load_for_start(arguments: &Arguments) -> Result<Loaded> {
+    let mut loaded = load(arguments)?;
+    if let Some(container) = Container::detect(arguments, &jvm::environment())? {
+        container.prepare_start(arguments, &mut loaded)?;
+        container.become_owner(&loaded.node)?;
+    }
+    Ok(loaded)
+}
+
 /// Returns the remarks about a file's settings in file order, and the result of loading the file with `environment`.
 ///
 /// # Errors
@@ -113,6 +141,7 @@ struct Gathered {
     jvm: JvmOptions,
     /// Whether the built-in values were applied.
     has_builtin: bool,
+    container: Option<Container>,
 }
 
 fn gather(
@@ -121,10 +150,12 @@ fn gather(
     environment: &[(String, String)],
 ) -> Result<Gathered> {
     let mut repeated = Vec::new();
-    if let Some(path) = &arguments.config {
+    let container = Container::detect(arguments, environment)?;
+    let file = arguments.config.as_ref().or_else(|| container.as_ref()?.file.as_ref());
+    if let Some(path) = file {
         read_file(path, &mut settings, &mut repeated)?;
     }
-    read_environment(environment, &mut settings, &mut repeated)?;
+    read_environment(environment, container.as_ref(), &mut settings, &mut repeated)?;
     for text in &arguments.set {
         let Some((key, value)) = text.split_once('=') else {
             bail!("--set {text}: expected key=value");
@@ -133,16 +164,19 @@ fn gather(
     }
     providers::resolve(&mut settings, environment)?;
     rename_plugin_keys(&mut settings);
-    let has_builtin =
-        arguments.config.is_none() && !builtin::QUORUM.iter().any(|key| settings.contains_key(*key));
+    let has_builtin = file.is_none() && !builtin::QUORUM.iter().any(|key| settings.contains_key(*key));
+    if let Some(container) = &container {
+        container.add_defaults(&mut settings, has_builtin)?;
+    }
     if has_builtin {
         builtin::keep_controller(&mut settings);
-        for (key, value) in builtin::BUILTIN {
+        let names_dir = settings.contains_key("log.dir") && container.is_some();
+        for (key, value) in builtin::BUILTIN.iter().filter(|(key, _)| !(names_dir && *key == "log.dirs")) {
             let built_in = ((*value).to_owned(), Origin::BuiltIn);
             settings.entry((*key).to_owned()).or_insert(built_in);
         }
     }
-    Ok(Gathered { settings, repeated, jvm: JvmOptions::of(environment), has_builtin })
+    Ok(Gathered { settings, repeated, jvm: JvmOptions::of(environment), has_builtin, container })
 }
 
 /// Gives the keys of the plugins of tiered storage their usual prefixes, if the settings choose others.
@@ -158,15 +192,12 @@ fn rename_plugin_keys(settings: &mut Settings) {
 }
 
 fn finish(gathered: Gathered, own_name: &str) -> Result<Loaded> {
-    let Gathered { settings, repeated: mut notes, jvm, has_builtin } = gathered;
+    let Gathered { settings, repeated: mut notes, jvm, has_builtin, container } = gathered;
     let remarks = review::review(&settings);
     review::refuse(&remarks)?;
     let has = |key| settings.get(key).is_some_and(|(value, _): &(String, _)| !value.trim().is_empty());
     if has("zookeeper.connect") && !has("process.roles") {
-        bail!(
-            "this broker runs with ZooKeeper (zookeeper.connect without process.roles), which Chronik does not have: \
-             first migrate the cluster to KRaft with Kafka 3.9"
-        );
+        bail!(WITH_ZOOKEEPER);
     }
     let mut file: BTreeMap<String, String> =
         settings.into_iter().map(|(key, (value, _))| (key, value)).collect();
@@ -181,8 +212,15 @@ fn finish(gathered: Gathered, own_name: &str) -> Result<Loaded> {
     hosts::fill_in(&mut node, own_name);
     jaas::add_sections(&jvm, &mut file, &mut notes).context(WRONG)?;
     notes.extend(jvm.check().context(WRONG)?);
-    Ok(Loaded { node, file, remarks, notes })
+    let mut loaded = Loaded { node, file, remarks, notes };
+    if let Some(container) = container {
+        container.finish(&mut loaded)?;
+    }
+    Ok(loaded)
 }
+
+const WITH_ZOOKEEPER: &str = "this broker runs with ZooKeeper (zookeeper.connect without process.roles), which Chronik \
+    does not have: first migrate the cluster to KRaft with Kafka 3.9";
 
 /// The hint for a missing key that would have had a built-in value.
 const WITHOUT_BUILTIN: &str = "A file, controller.quorum.voters or controller.quorum.bootstrap.servers drops the built-in \
@@ -206,11 +244,13 @@ fn read_file(path: &Path, settings: &mut Settings, warnings: &mut Vec<String>) -
 
 fn read_environment(
     environment: &[(String, String)],
+    container: Option<&Container>,
     settings: &mut Settings,
     warnings: &mut Vec<String>,
 ) -> Result<()> {
-    let mut found = false;
-    for (variable, value) in environment {
+    let mut found = container.is_some();
+    let selected = container.map(|container| container.select(environment, warnings)).transpose()?;
+    for (variable, value) in selected.as_deref().unwrap_or(environment) {
         if let Some((key, value)) = environment::setting(variable, value)? {
             // Only warn about an unknown name, since the environment is shared with other programs.
             if let Err(ConfigError::Unknown { nearest, .. }) = concern(Scope::Broker, &key, &value) {
@@ -223,7 +263,7 @@ fn read_environment(
         }
     }
     // Kafka's container image formats with `CLUSTER_ID`. The name is generic, so it is used only if `KAFKA_*` settings
-    // are present too.
+    // are present too, or in our own image.
     let image_id =
         environment.iter().find(|(name, id)| name == "CLUSTER_ID" && !id.is_empty()).filter(|_| found);
     if let Some((name, id)) = image_id {

@@ -102,6 +102,7 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("health", "chronik health localhost:9092 --wait 30s"),
     ("doctor", "chronik doctor --config server.properties"),
     ("debug bundle", "chronik debug bundle report.tar.gz"),
+    ("kafka-script", "chronik kafka-script kafka-topics --bootstrap-server localhost:9092 --list"),
     ("strimzi", "chronik strimzi /opt/kafka/kafka_readiness.sh"),
     ("metadata dump", "chronik metadata dump --dir /var/lib/chronik"),
     ("log replay", "chronik log replay --config server.properties"),

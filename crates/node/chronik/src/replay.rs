@@ -17,7 +17,7 @@ pub fn run(configuration: &loader::Arguments, printer: &mut Printer) -> Result<(
     let files = Files::new(RealDisk::shared(), 16);
     let mut documents = Vec::new();
     let mut damage = Vec::new();
-    for path in storage::directories(&loader::load(configuration)?.node) {
+    for path in storage::directories(&loader::load_as_owner(configuration)?.node) {
         let dir = path.display();
         let is_formatted = path.join("meta.properties").try_exists()?;
         ensure!(is_formatted, "{dir} is not a log directory: name the node's configuration with --config");

@@ -49,7 +49,7 @@ pub fn run(arguments: &Arguments, output: Output) -> Result<()> {
     }
     let file = arguments.file.clone().or_else(|| arguments.config.config.clone());
     let given = loader::Arguments { config: file, set: arguments.config.set.clone() };
-    let mut loaded = loader::load(&given)?;
+    let mut loaded = loader::load_for_start(&given)?;
     if let Some(limit) = chronik_os::memory_limit() {
         for setting in loaded.fit_memory(limit) {
             tracing::info!(limit, %setting, "a budget follows the memory limit");

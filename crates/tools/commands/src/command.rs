@@ -3,8 +3,9 @@
 use anyhow::Result;
 
 use crate::{
-    Printer, acl, apply, cluster, completions, config, consume, debug, doctor, group, health, metadata,
-    mirror, produce, quota, recover, schedule, schema, strimzi, table, tier, top, topic, transaction, user,
+    Printer, acl, apply, cluster, completions, config, consume, debug, doctor, group, health, kafka_script,
+    metadata, mirror, produce, quota, recover, schedule, schema, strimzi, table, tier, top, topic,
+    transaction, user,
 };
 
 /// A command with its arguments.
@@ -63,6 +64,9 @@ pub enum Command {
     /// Act as one of the scripts that Strimzi's operator runs
     #[command(hide = true)]
     Strimzi(strimzi::Arguments),
+    /// Act as one of Kafka's scripts, for a health check or to create a topic
+    #[command(hide = true)]
+    KafkaScript(kafka_script::Arguments),
 }
 
 impl Command {
@@ -96,6 +100,7 @@ impl Command {
             Command::Config(arguments) => config::run(arguments, printer),
             Command::Completions(arguments) => completions::run(arguments, printer),
             Command::Strimzi(arguments) => strimzi::run(arguments),
+            Command::KafkaScript(arguments) => kafka_script::run(arguments, printer),
         }
     }
 }

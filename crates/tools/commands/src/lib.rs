@@ -18,6 +18,7 @@ pub mod debug;
 pub mod doctor;
 pub mod group;
 pub mod health;
+pub mod kafka_script;
 pub mod log_dump;
 pub mod metadata;
 mod metadata_source;

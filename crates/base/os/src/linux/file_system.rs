@@ -68,6 +68,17 @@ pub fn unfit_file_system(path: &Path) -> Option<UnfitFileSystem> {
     }
 }
 
+/// Returns the mounts that this process sees, in the order in which they were made, or `None` without `/proc`.
+pub fn mounts() -> Option<Vec<crate::Mount>> {
+    let parse = |line: &str| {
+        let mut paths = line.split(' ').skip(3).map(|path| path.replace("\\040", " "));
+        let (source, point) = (paths.next()?, paths.next()?);
+        Some(crate::Mount { point, source, is_memory: line.contains(" - tmpfs ") })
+    };
+    let table = std::fs::read("/proc/self/mountinfo").ok()?;
+    Some(String::from_utf8_lossy(&table).lines().filter_map(parse).collect())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

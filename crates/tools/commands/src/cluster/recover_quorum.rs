@@ -59,7 +59,7 @@ pub struct Arguments {
 /// # Errors
 /// The copy is missing or damaged, a node is running, or the files cannot be written.
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
-    let config = loader::load(&arguments.config)?.node;
+    let config = loader::load_as_owner(&arguments.config)?.node;
     let source = arguments.from.as_ref().unwrap_or(&config.metadata_log_dir);
     let (copy, of_copy) = read(source, arguments.until.map(Offset))?;
     let own =

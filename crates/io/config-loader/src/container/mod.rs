@@ -1,0 +1,248 @@
+//! What differs inside Chronik's container images, which take the place of Apache's, Confluent's and Bitnami's.
+//!
+//! Those images choose a file, a data directory, a cluster id and a user without a word in the compose file. Here each
+//! such choice is either made in the same way, below all that the user has set, or refused with the lines to change.
+//! Nothing in this folder applies unless the image has set `CHRONIK_IMAGE`.
+
+mod bitnami;
+mod data;
+mod user;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Error, Result, anyhow, bail, ensure};
+use chronik_config::NodeConfig;
+
+use crate::settings::{Origin, Settings};
+use crate::{Arguments, Loaded, builtin, environment};
+use user::{User, exists};
+
+/// The file that Apache's image reads if it is mounted.
+const APACHE_FILE: &str = "/mnt/shared/config/server.properties";
+/// The id with which Apache's image formats without `CLUSTER_ID`. It expects that id on the way back too.
+const APACHE_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
+/// Where people also mount a file. Whether Kafka has read it depends on the image's version and on its command.
+const UNCLEAR_FILES: &[&str] = &[
+    "/etc/kafka/server.properties",
+    "/etc/kafka/kafka.properties",
+    "/etc/kafka/kraft/server.properties",
+    "/etc/kafka/docker/server.properties",
+    "/opt/kafka/config/server.properties",
+    "/opt/kafka/config/kraft/server.properties",
+    "/opt/bitnami/kafka/config/server.properties",
+    "/opt/bitnami/kafka/config/kraft/server.properties",
+];
+/// How the keys begin that delete records or grant access. They must not take effect only because the image changed.
+const RISKY_KEYS: &[&str] = &[
+    "log.retention.",
+    "log.cleanup.",
+    "unclean.leader.",
+    "allow.everyone.",
+    "super.users",
+    "ssl.client.auth",
+];
+
+/// The container that this process runs in.
+pub(crate) struct Container {
+    /// Whether the image is `chronik-compat`. Only that one has defaults that are less safe than Chronik's own.
+    is_compat: bool,
+    /// Whether the container was set up for Bitnami's image.
+    is_bitnami: bool,
+    /// The configuration file, if the command line names none and one is mounted.
+    pub(crate) file: Option<PathBuf>,
+    /// The variables that are not empty.
+    variables: BTreeMap<String, String>,
+}
+
+impl Container {
+    /// Returns `None` outside of Chronik's images.
+    pub(crate) fn detect(
+        arguments: &Arguments,
+        environment: &[(String, String)],
+    ) -> Result<Option<Container>> {
+        let variables: BTreeMap<String, String> =
+            environment.iter().filter(|(_, value)| !value.is_empty()).cloned().collect();
+        let Some(image) = variables.get("CHRONIK_IMAGE") else { return Ok(None) };
+        let of_bitnami = bitnami::config_dir(&variables).join("server.properties");
+        let (file, is_bitnami) = if arguments.config.is_none() && exists(&of_bitnami)? {
+            (Some(of_bitnami), true)
+        } else if arguments.config.is_none() && exists(Path::new(APACHE_FILE))? {
+            (Some(APACHE_FILE.into()), false)
+        } else {
+            (None, bitnami::owns(&variables))
+        };
+        Ok(Some(Container { is_compat: image == "compat", is_bitnami, file, variables }))
+    }
+
+    /// Returns the variables to take settings from.
+    ///
+    /// # Errors
+    /// It is unclear what a variable meant to the former image.
+    pub(crate) fn select(
+        &self,
+        environment: &[(String, String)],
+        warnings: &mut Vec<String>,
+    ) -> Result<Vec<(String, String)>> {
+        let mut selected = Vec::new();
+        let mut seen = BTreeMap::new();
+        for (given, value) in environment {
+            let name = if self.is_bitnami { bitnami::usual_name(given)? } else { given };
+            let Some((key, meant)) = environment::setting(name, value)? else { continue };
+            if value.is_empty()
+                && ["log.dirs", "listeners", "advertised.listeners", "cluster.id"].contains(&&*key)
+            {
+                continue;
+            }
+            let is_kafkas = !key.starts_with("chronik.") && key != "cluster.id";
+            if let Some(file) = self.file.as_ref().filter(|_| self.is_bitnami && is_kafkas) {
+                warnings.push(format!(
+                    "{given} is ignored, as by Bitnami's image, because of {}",
+                    file.display()
+                ));
+                continue;
+            }
+            if let Some((other, _)) =
+                seen.insert(key.clone(), (given, meant.clone())).filter(|(_, was)| *was != meant)
+            {
+                bail!("{other} and {given} give {key} different values: remove one of them");
+            }
+            let usual = self.variable(&key);
+            if RISKY_KEYS.iter().any(|start| key.starts_with(start))
+                && name != usual
+                && !self.variables.contains_key(&usual)
+            {
+                bail!(
+                    "{given} has another prefix than the other variables, so Kafka's image has probably ignored it. It \
+                     can delete records or grant access: remove it, or rename it to {usual}"
+                );
+            }
+            selected.push((name.to_owned(), value.clone()));
+        }
+        Ok(selected)
+    }
+
+    /// Adds the image's defaults for what the user has not set. The built-in values, if they apply, come after this.
+    pub(crate) fn add_defaults(&self, settings: &mut Settings, has_builtin: bool) -> Result<()> {
+        let get =
+            |key: &str| settings.get(key).map(|(value, _)| value.trim()).filter(|value| !value.is_empty());
+        // The built-in roles would turn one broker of such a cluster into a new cluster on its directory.
+        ensure!(get("zookeeper.connect").is_none() || get("process.roles").is_some(), crate::WITH_ZOOKEEPER);
+        let mut defaults: Vec<(&str, String)> = Vec::new();
+        if get("log.dirs").or(get("log.dir")).is_none() {
+            defaults.push(("log.dirs", data::default_dir(self)?.to_owned()));
+        }
+        if self.is_compat && has_builtin && get("listeners").is_none() {
+            defaults.push(("listeners", "PLAINTEXT://:9092,CONTROLLER://localhost:9093".to_owned()));
+            defaults.push((
+                "controller.quorum.voters",
+                format!("{}@localhost:9093", get("node.id").unwrap_or("1")),
+            ));
+            if !self.is_bitnami {
+                defaults.push(("advertised.listeners", "PLAINTEXT://localhost:9092".to_owned()));
+            }
+        } else if !self.is_bitnami
+            && get("process.roles") == Some("broker")
+            && let Some((advertised, Origin::Variable(_))) = settings.get("advertised.listeners")
+        {
+            defaults.push(("listeners", on_all_interfaces(advertised)));
+        }
+        if self.is_compat && self.is_bitnami && self.file.is_none() {
+            let of_replicas = |key: &str| key.contains("replication.factor") || key.contains("min.isr");
+            let single = builtin::BUILTIN.iter().filter(|(key, _)| of_replicas(key));
+            defaults.extend(single.map(|(key, value)| (*key, (*value).to_owned())));
+        }
+        for (key, value) in defaults {
+            settings.entry(key.to_owned()).or_insert((value, Origin::BuiltIn));
+        }
+        Ok(())
+    }
+
+    /// Checks that no security setting of the former image is dropped, and reconciles the cluster id with the data.
+    pub(crate) fn finish(&self, loaded: &mut Loaded) -> Result<()> {
+        if self.is_bitnami {
+            bitnami::check_security(self, loaded)?;
+        }
+        data::reconcile_cluster_id(self, loaded)
+    }
+
+    /// Continues as the user who may write to the node's directories. That can start the program anew.
+    pub(crate) fn become_owner(&self, node: &NodeConfig) -> Result<()> {
+        let usual = if self.is_bitnami { User::BITNAMI } else { User::APACHE };
+        user::become_owner(&node.metadata_log_dir, self.is_compat.then_some(usual))
+    }
+
+    /// Checks that the node leaves behind nothing that is mounted, and chooses the id of a new cluster.
+    pub(crate) fn prepare_start(&self, arguments: &Arguments, loaded: &mut Loaded) -> Result<()> {
+        if arguments.config.is_none()
+            && self.file.is_none()
+            && let Some(file) = UNCLEAR_FILES.iter().find(|file| Path::new(file).exists())
+        {
+            let program = if self.is_compat { "chronik, " } else { "" };
+            bail!(
+                "{file} is mounted, and the node would not read it. Remove it if Kafka did not use it, or else add to \
+                 the service:\n  command: [{program}start, --config, {file}]"
+            );
+        }
+        let is_new = data::check(self, loaded)?;
+        if self.is_bitnami {
+            bitnami::check_first_start(self, loaded, is_new)?;
+        }
+        if is_new && loaded.node.cluster_id.is_none() {
+            if self.is_compat && !self.is_bitnami {
+                set_cluster_id(loaded, APACHE_CLUSTER_ID);
+            } else if !loaded.node.is_only_controller() {
+                let why = "this node is new, and does not know its cluster. `chronik cluster status` shows the id of a \
+                           running one, and `chronik random-uuid` makes one up";
+                return Err(self.refusal(why, &[("cluster.id", "<the same id on every node>")]));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the variable that sets `key`, with the prefix that the user's others have.
+    fn variable(&self, key: &str) -> String {
+        if key == "cluster.id" {
+            let given = ["KAFKA_CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"]
+                .into_iter()
+                .take(1 + usize::from(self.is_bitnami));
+            let usual = if self.is_bitnami { "KAFKA_KRAFT_CLUSTER_ID" } else { "CLUSTER_ID" };
+            let mut names = given.chain(["CLUSTER_ID"]);
+            return names.find(|name| self.variables.contains_key(*name)).unwrap_or(usual).to_owned();
+        }
+        let name = key.replace('_', "__").replace('-', "___").replace('.', "_").to_uppercase();
+        if self.is_bitnami {
+            format!(
+                "KAFKA_CFG_{}",
+                name.replace("_SASL__SSL_", "_SASL_SSL_").replace("_SASL__PLAINTEXT_", "_SASL_PLAINTEXT_")
+            )
+        } else {
+            format!("KAFKA_{name}")
+        }
+    }
+
+    /// Returns an error that ends with the lines that give these keys these values.
+    fn refusal(&self, why: &str, settings: &[(impl AsRef<str>, impl AsRef<str>)]) -> Error {
+        let settings = settings.iter().map(|(key, value)| (key.as_ref(), value.as_ref()));
+        let is_for_file = self.is_bitnami && settings.clone().all(|(key, _)| key != "cluster.id");
+        if let Some(file) = self.file.as_ref().filter(|_| is_for_file) {
+            let lines: Vec<_> = settings.map(|(key, value)| format!("{key}={value}")).collect();
+            return anyhow!("{why}. Set in {}:\n  {}", file.display(), lines.join("\n  "));
+        }
+        let lines: Vec<_> =
+            settings.map(|(key, value)| format!("{}: '{value}'", self.variable(key))).collect();
+        anyhow!("{why}. Set in the service's environment:\n  {}", lines.join("\n  "))
+    }
+}
+
+fn set_cluster_id(loaded: &mut Loaded, id: &str) {
+    loaded.node.cluster_id = Some(id.into());
+    loaded.file.insert("cluster.id".to_owned(), id.to_owned());
+}
+
+/// Removes the hosts from a list of listeners.
+fn on_all_interfaces(listeners: &str) -> String {
+    let without_host =
+        |one: &str| Some(format!("{}://:{}", one.split_once("://")?.0, one.rsplit_once(':')?.1));
+    listeners.split(',').filter_map(without_host).collect::<Vec<_>>().join(",")
+}

@@ -1,0 +1,100 @@
+//! Makes a container's node run as the user who owns its data, so that Kafka can still write to all of it afterwards.
+//!
+//! Root becomes that user. Any other user is refused, with the line to add. No file's owner is ever changed.
+
+use std::fmt;
+use std::fs::Metadata;
+use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt;
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Error, Result, anyhow};
+use rustix::fs::{Access, access};
+use rustix::io::Errno;
+use rustix::process::geteuid;
+
+use super::data::{META, METADATA_LOG, OWN};
+
+const ROOT: u32 = 0;
+
+#[derive(Clone, Copy)]
+pub(super) struct User {
+    id: u32,
+    group: u32,
+}
+
+impl User {
+    /// The user of Apache's image, and of Confluent's.
+    pub(super) const APACHE: User = User { id: 1000, group: 1000 };
+    pub(super) const BITNAMI: User = User { id: 1001, group: 0 };
+
+    fn owner_of(file: &Metadata) -> User {
+        User { id: file.uid(), group: file.gid() }
+    }
+
+    fn may_write(self, dir: &Metadata) -> bool {
+        dir.uid() == self.id || dir.mode() & if dir.gid() == self.group { 0o020 } else { 0o002 } != 0
+    }
+}
+
+impl fmt::Display for User {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}", self.id, self.group)
+    }
+}
+
+/// Returns if this process is the right user for `dir`, and otherwise replaces it with one that is. `for_new` is whom
+/// root prefers to become for a directory without data; `None` stays root there.
+pub(super) fn become_owner(dir: &Path, for_new: Option<User>) -> Result<()> {
+    // The quorum's state is replaced at each election, so it tells who has run the node last.
+    let written = [dir.join(METADATA_LOG).join("quorum-state"), dir.join(META)];
+    let writer = written.iter().find_map(|file| file.metadata().ok()).map(|file| User::owner_of(&file));
+    let Some((nearest, found)) = nearest(dir) else { return Ok(()) };
+    let own = geteuid().as_raw();
+    if own != ROOT {
+        let owner = writer.unwrap_or(User::owner_of(&found));
+        // Kafka's images never use our own directory, where Kubernetes lets changing users write through a group.
+        let locks_out = writer.is_some() && owner.id != ROOT && !dir.starts_with(OWN);
+        let is_denied = access(nearest, Access::WRITE_OK) == Err(Errno::ACCESS);
+        return if owner.id != own && (locks_out || is_denied) {
+            Err(refusal(nearest, owner))
+        } else {
+            Ok(())
+        };
+    }
+    let for_new = for_new.map(|usual| if usual.may_write(&found) { usual } else { User::owner_of(&found) });
+    let Some(user) = writer.or(for_new).filter(|user| user.id != ROOT) else { return Ok(()) };
+    let error =
+        Command::new("/chronik").args(std::env::args_os().skip(1)).uid(user.id).gid(user.group).exec();
+    Err(refusal(nearest, user).context(format!("cannot change the user ({error})")))
+}
+
+/// Returns whether `path` exists.
+///
+/// # Errors
+/// This user may not look, which must not be taken for a no.
+pub(super) fn exists(path: &Path) -> Result<bool> {
+    let result = path.metadata();
+    if result.as_ref().is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
+        && let Some((closed, found)) = nearest(path)
+    {
+        return Err(refusal(closed, User::owner_of(&found)));
+    }
+    Ok(result.is_ok())
+}
+
+/// Returns `path`, or the nearest directory above it that can be seen.
+fn nearest(path: &Path) -> Option<(&Path, Metadata)> {
+    path.ancestors().find_map(|path| Some((path, path.metadata().ok()?)))
+}
+
+fn refusal(path: &Path, owner: User) -> Error {
+    let own = geteuid().as_raw();
+    anyhow!(
+        "{} belongs to user {}, but this container runs as user {own}. Set in the service:\n  user: '{owner}'",
+        path.display(),
+        owner.id
+    )
+}
