@@ -1,7 +1,8 @@
-# Three nodes, each broker and controller, with their data in volumes. In the folder that `cargo xtask release` writes:
+# Three nodes, each broker and controller, with their data in volumes.
 #
-#   docker load --input chronik-image-*.tar
-#   docker-compose -f docker-compose.cluster.yml up -d
+#   docker compose -f docker-compose.cluster.yml up -d
+#
+# In a clone, that builds the image if there is none. In a release's folder, first: docker load --input chronik-image-*.tar
 #
 # Clients on this machine use localhost:9092,localhost:9093,localhost:9094; containers of the same network use
 # chronik-node-1:19092 and so on. The schema registry is at http://localhost:8081, and on that port of every node.
@@ -11,6 +12,7 @@
 
 x-node: &node
   image: chronik:latest
+  pull_policy: never
   restart: unless-stopped
   stop_grace_period: 60s
 
@@ -33,6 +35,7 @@ x-environment: &environment
 services:
   chronik-node-1:
     <<: *node
+    build: {context: ., dockerfile: deploy/Dockerfile}  # Once, for all three nodes.
     container_name: chronik-node-1
     hostname: chronik-node-1
     ports:

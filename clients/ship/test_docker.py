@@ -1,11 +1,12 @@
 """The release's image and its compose file on a real Docker engine."""
 
 import json
+import shutil
 import urllib.request
 
 import pytest
 
-from harness import client, proc
+from harness import client, install, proc
 from harness.asserts import assert_same
 from harness.brokers import STORES
 from harness.stores import SeaweedFs
@@ -101,3 +102,29 @@ def test_node_tiers_to_s3_over_tls_once_the_stores_ca_is_among_the_images_roots(
     chronik("produce orders", stdin=records)
     proc.wait_until("the store has the records",
                     lambda: chronik(f"tier cat orders --url {url}", expect=None) == records, every=0.5)
+
+
+def test_compose_file_of_a_clone_builds_its_image(servers, release):
+    """Rust's image cannot be pulled. Its stand-in has this machine's tools, and a `cargo` that copies the binary."""
+    docker, base, clone = Docker(servers), servers.directory / "base", servers.directory / "clone"
+    docker("load", "--input", release("chronik-compat-image-*"))
+    (tools := base / "root/usr/local/bin").mkdir(parents=True)
+    scripts = {"cargo": "mkdir -p target/release && cp /chronik target/release", "strip": 'cp "$3" "$2"', "apt-get": ""}
+    for name, script in scripts.items():
+        (tools / name).write_text(f"#!/bin/sh\n{script}\n")
+        (tools / name).chmod(0o755)
+    for name in ("cp", "xargs", "ldd"):
+        shutil.copy(shutil.which(name), tools)
+    proc.run(["sh", "-c", "ldd /bin/cp | grep -o '/[^ ]*' | xargs cp --parents -t root"], cwd=base)
+    (base / "Dockerfile").write_text("FROM chronik-compat\nCOPY root /\nENV PATH=/usr/local/bin:/bin\n")
+    docker("build", "--tag=rust:1-bookworm", base)
+    shutil.copytree(install.ROOT / "deploy", clone / "deploy")
+    file = shutil.copy(install.ROOT / "docker-compose.cluster.yml", clone)
+    proc.run(["docker-compose", "-f", file, "up", "--wait"], env=docker.env)
+
+    docker("build", "--file=deploy/Dockerfile", "--target=compat", "--tag=built", ".", cwd=clone)
+    listing = "stat -c '%n %u:%g %a' /tmp /bitnami/* /var/lib/* /var/lib/*/* /bin/* /opt/*/*/*; env | grep -v HOSTNAME"
+    built, released = (docker("run", "--rm", image, "sh", "-c", listing) for image in ("built", "chronik-compat"))
+    assert built == released
+    docker("run", "--detach", "--name=bare", "built")
+    docker("exec", "bare", "kafka-topics", "--bootstrap-server=localhost:9092", "--list")

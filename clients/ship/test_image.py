@@ -11,13 +11,13 @@ import pathlib
 import re
 import shutil
 import ssl
-import tarfile
 
 import pytest
 
 from harness import install, proc
 from harness.network import Network
 from ship.compose import FORMED, NAMES, assert_runbook
+from ship.images import unpack
 
 pytestmark = [pytest.mark.alone, pytest.mark.chronik_only, pytest.mark.root]
 CLIENT = 4
@@ -28,14 +28,7 @@ RECORDS = sorted(f"record {number}" for number in range(1000))
 @pytest.fixture(scope="module")
 def image(module_servers, release):
     """The folder with the image's files in `rootfs`, and its `config.json`."""
-    folder = module_servers.directory
-    with tarfile.open(release("chronik-image-*")) as archive:
-        [manifest] = json.load(archive.extractfile("manifest.json"))
-        (folder / "config.json").write_bytes(archive.extractfile(manifest["Config"]).read())
-        [layer] = manifest["Layers"]
-        with tarfile.open(fileobj=archive.extractfile(layer), mode="r|") as files:
-            files.extractall(folder / "rootfs", filter="tar")
-    return folder
+    return unpack(release("chronik-image-*"), module_servers.directory)
 
 
 @pytest.fixture(scope="module")

@@ -56,6 +56,24 @@ def test_helm_reads_the_chart(release):
     assert f"registry.example/chronik:{VERSION}" in rendered
 
 
+def test_packages_carry_the_pages_that_they_name(release, unpacked, tmp_path):
+    proc.run(["dpkg-deb", "--extract", release("*.deb"), tmp_path])
+    proc.run(["tar", "--extract", "--file", release("chronik-*.tgz")], cwd=tmp_path)
+    unit = (tmp_path / "usr/lib/systemd/system/chronik.service").read_text()
+    assert (tmp_path / re.search(r"Documentation=file:/(.*)", unit)[1]).exists()
+    for top in (unpacked, tmp_path / "usr/share/doc/chronik", tmp_path / "chronik"):
+        assert (top / "docs/operate/alerts.md").exists()
+        for path in top.rglob("*"):
+            if path.suffix == ".md":
+                prose = re.sub(r"(?s)```.*?```", "", path.read_text())
+                named = [path.parent / link for link in re.findall(r"\]\(([^):#]+)[)#]", prose)]
+            elif path.suffix in (".yml", ".yaml", ".properties"):
+                named = [top / page for page in re.findall(r"docs/\S+\.md", path.read_text())]
+            else:
+                continue
+            assert [target for target in named if not target.exists()] == [], path
+
+
 def test_every_package_has_the_version_in_its_own_spelling(release, unpacked):
     assert proc.run([unpacked / "chronik", "--version"]).split()[:2] == ["chronik", VERSION]
     assert release(f"chronik-{Version(VERSION)}-*.whl")

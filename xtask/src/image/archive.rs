@@ -13,7 +13,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use serde_json::{Value, json};
 use tar::{Builder, EntryType, Header};
 
-use super::config::{self, ARCHITECTURE, DATA, Label, USER};
+use super::config::{self, ARCHITECTURE, Label, WRITABLE};
 use super::contents::{Contents, Entry};
 
 /// Writes the root file system into `root`, replacing its former contents.
@@ -34,11 +34,12 @@ pub fn write_root(root: &Path, contents: &Contents) -> Result<()> {
         }
         .with_context(what)?;
     }
-    let data = root.join(DATA);
-    if contents.contains_key(DATA)
-        && let Err(error) = chown(&data, Some(USER as u32), Some(USER as u32))
-    {
-        eprintln!("note: {} keeps its owner, since only root can change that ({error})", data.display());
+    for (path, (user, group, mode)) in WRITABLE.iter().filter(|(path, _)| contents.contains_key(*path)) {
+        let path = root.join(path);
+        fs::set_permissions(&path, fs::Permissions::from_mode(*mode)).with_context(what)?;
+        if let Err(error) = chown(&path, Some(*user), Some(*group)) {
+            eprintln!("note: {} keeps its owner, since only root can change that ({error})", path.display());
+        }
     }
     Ok(())
 }
@@ -96,7 +97,7 @@ pub fn image(contents: &Contents, label: &Label) -> Result<Vec<u8>> {
     files.sort();
     let mut archive = Builder::new(Vec::new());
     for folder in ["blobs/", "blobs/sha256/"] {
-        add_folder(&mut archive, folder, 0)?;
+        add_folder(&mut archive, folder, None)?;
     }
     for (name, content) in &files {
         add_file(&mut archive, name, content, 0o644)?;
@@ -113,9 +114,9 @@ fn layer(contents: &Contents) -> Result<Vec<u8>> {
         match entry {
             Entry::File(content) => add_file(&mut archive, path, content, 0o644)?,
             Entry::Program(program) => add_file(&mut archive, path, program, 0o755)?,
-            // Only the data directory belongs to the image's user.
             Entry::Folder => {
-                add_folder(&mut archive, &format!("{path}/"), if path == DATA { USER } else { 0 })?;
+                let access = WRITABLE.iter().find(|(known, _)| known == path).map(|(_, access)| *access);
+                add_folder(&mut archive, &format!("{path}/"), access)?;
             }
             Entry::Link(to) => {
                 archive.append_link(&mut header(EntryType::Symlink, 0o777, 0), path, to)?;
@@ -125,10 +126,16 @@ fn layer(contents: &Contents) -> Result<Vec<u8>> {
     Ok(archive.into_inner()?)
 }
 
-pub fn add_folder<W: Write>(archive: &mut Builder<W>, name: &str, owner: u64) -> Result<()> {
-    let mut header = header(EntryType::Directory, 0o755, 0);
-    header.set_uid(owner);
-    header.set_gid(owner);
+/// Adds a directory. `access` is its user, group and mode, unless only root may write to it.
+pub fn add_folder<W: Write>(
+    archive: &mut Builder<W>,
+    name: &str,
+    access: Option<(u32, u32, u32)>,
+) -> Result<()> {
+    let (user, group, mode) = access.unwrap_or((0, 0, 0o755));
+    let mut header = header(EntryType::Directory, mode, 0);
+    header.set_uid(user.into());
+    header.set_gid(group.into());
     Ok(archive.append_data(&mut header, name, std::io::empty())?)
 }
 
@@ -198,7 +205,9 @@ mod tests {
         assert_eq!(config["rootfs"]["diff_ids"][0], digest(&layer));
         assert_eq!(
             self::entries(&layer).into_keys().collect::<Vec<_>>().join(" "),
-            "chronik etc/ etc/ssl/ etc/ssl/certs/ etc/ssl/certs/ca-certificates.crt var/ var/lib/ var/lib/chronik/"
+            "bitnami/ bitnami/kafka/ bitnami/kafka/data/ chronik etc/ etc/ssl/ etc/ssl/certs/ \
+             etc/ssl/certs/ca-certificates.crt tmp/ var/ \
+             var/lib/ var/lib/chronik/ var/lib/kafka/ var/lib/kafka/data/"
         );
         let of_docker = &parsed("manifest.json")[0];
         for part in [&of_docker["Config"], &of_docker["Layers"][0]] {

@@ -26,7 +26,7 @@ pub struct Choice {
     /// Use this binary, which still has its symbols, instead of building one
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
-    /// A static busybox to use as the test image's shell
+    /// A static busybox for the images that have a shell
     #[arg(long, value_name = "FILE", default_value = "/bin/busybox")]
     busybox: PathBuf,
 }
@@ -65,7 +65,7 @@ impl Choice {
         Ok(Binary { path, program, symbols })
     }
 
-    /// Reads the test image's shell.
+    /// Reads BusyBox.
     pub fn busybox(&self) -> Result<Vec<u8>> {
         let path = self.busybox.display();
         let shell = fs::read(&self.busybox).with_context(|| {

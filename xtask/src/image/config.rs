@@ -5,16 +5,30 @@ use serde_json::{Value, json};
 /// The path of the binary in the image.
 pub const PROGRAM: &str = "chronik";
 /// The path of the data directory in the image.
-pub const DATA: &str = "var/lib/chronik";
+const DATA: &str = "var/lib/chronik";
 /// The user id that the node runs as. It has no name, since the image has no `/etc/passwd`.
-pub const USER: u64 = 65_532;
+const USER: u32 = 65_532;
 /// The CPU architecture, by its OCI name.
 pub const ARCHITECTURE: &str = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
+
+/// The directories that a node may write to, with user, group and mode. A new volume gets those of the directory that
+/// it is mounted on, so the ones of Kafka's images belong to those images' users.
+pub const WRITABLE: &[(&str, (u32, u32, u32))] = &[
+    (DATA, (USER, USER, 0o755)),
+    ("bitnami", (1001, 0, 0o775)),
+    ("bitnami/kafka", (1001, 0, 0o775)),
+    ("bitnami/kafka/data", (1001, 0, 0o775)),
+    ("tmp", (0, 0, 0o1777)),
+    ("var/lib/kafka", (1000, 0, 0o775)),
+    ("var/lib/kafka/data", (1000, 0, 0o775)),
+];
 
 /// The variant of the image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     Plain,
+    /// The image that takes the place of Apache's, Confluent's or Bitnami's in a compose file.
+    Compat,
     /// The image for Testcontainers' Kafka modules. A container of it also starts without any settings.
     ForTests,
     /// The image that takes the place of Kafka's under Strimzi's operator.
@@ -26,6 +40,7 @@ impl Kind {
     pub fn name(self) -> &'static str {
         match self {
             Kind::Plain => "chronik",
+            Kind::Compat => "chronik-compat",
             Kind::ForTests => "chronik-test",
             Kind::ForStrimzi => "chronik-strimzi",
         }
@@ -54,7 +69,7 @@ impl Label {
 /// The image's configuration (OCI image specification), for a layer whose uncompressed digest is `layer`.
 pub fn config(layer: &str, kind: Kind, version: &str) -> Value {
     let mut config = json!({
-        "Env": [format!("KAFKA_LOG_DIRS=/{DATA}"), "PATH=/bin:/usr/bin:/usr/sbin"],
+        "Env": ["CHRONIK_IMAGE=plain", "PATH=/bin:/usr/bin:/usr/sbin"],
         "WorkingDir": format!("/{DATA}"),
         "Healthcheck": { "Test": ["CMD", format!("/{PROGRAM}"), "health"], "Interval": 10_000_000_000_u64 },
         "StopSignal": "SIGTERM",
@@ -72,6 +87,20 @@ pub fn config(layer: &str, kind: Kind, version: &str) -> Value {
             config["ExposedPorts"] = json!({ "9092/tcp": {}, "9093/tcp": {}, "9404/tcp": {} });
             config["Volumes"] = json!({ format!("/{DATA}"): {} });
         }
+        // It starts as root, and the node becomes the owner of its data. Kafka's images have no health check, and run
+        // any command. Compose hands their anonymous volume on only to an image that declares it too.
+        Kind::Compat => {
+            config["Env"] = json!([
+                "CHRONIK_IMAGE=compat",
+                "KAFKA_HOME=/opt/kafka",
+                "PATH=/bin:/usr/local/bin:/opt/kafka/bin"
+            ]);
+            config["WorkingDir"] = "/".into();
+            config["Cmd"] = json!(["/etc/kafka/docker/run"]);
+            config["Healthcheck"] = Value::Null;
+            config["ExposedPorts"] = json!({ "9092/tcp": {} });
+            config["Volumes"] = json!({ "/var/lib/kafka/data": {} });
+        }
         // Run as root, because Testcontainers' modules write scripts to root-owned directories, and without a volume,
         // because tests do not keep their data. Expose no ports: the modules name their own, and under Podman the Node
         // module waits forever for any other port that the image exposes.
@@ -81,8 +110,8 @@ pub fn config(layer: &str, kind: Kind, version: &str) -> Value {
             // directory.
             config["WorkingDir"] = "/tmp".into();
         }
-        // The operator passes the script as the container's arguments, so there is no entry point. `log.dirs` is in its
-        // file, which a variable would override.
+        // The operator passes the script as the container's arguments, so there is no entry point. Its file says
+        // everything, so the defaults of `CHRONIK_IMAGE` are not wanted.
         Kind::ForStrimzi => {
             config["User"] = "1001".into();
             config["Env"] = json!(["KAFKA_HOME=/opt/kafka", "PATH=/"]);

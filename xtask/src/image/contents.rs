@@ -1,15 +1,21 @@
 //! The files in an image: the program, its C library, the public root certificates and the data directory. The test
-//! image adds a shell, and the scripts with which Testcontainers' modules start Kafka.
+//! image adds a shell, and the scripts with which Testcontainers' modules start Kafka. What `chronik-compat` adds is
+//! in `deploy/compat-image`.
 //!
 //! Paths are sorted, so that a directory precedes its contents and the image is reproducible.
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::process::Command;
 
 use anyhow::{Context, Result};
 use base64::prelude::{BASE64_STANDARD, Engine};
 
-use super::config::{DATA, PROGRAM};
+use super::build::output;
+use super::config::{PROGRAM, WRITABLE};
+use crate::repo::Repo;
 
 /// One entry of the file system.
 pub enum Entry {
@@ -48,7 +54,7 @@ const SCRIPTS: &[(&str, &str)] = &[
     ("etc/confluent/docker/bash-config", ""),
 ];
 /// The directories in which the modules put their own scripts.
-const FOLDERS: &[&str] = &["tmp", "opt/kafka", "usr/sbin", "etc/kafka/secrets"];
+const FOLDERS: &[&str] = &["opt/kafka", "usr/sbin", "etc/kafka/secrets"];
 
 /// Returns what every image has: the program and the root certificates.
 fn base(program: Vec<u8>) -> Contents {
@@ -72,11 +78,44 @@ fn roots() -> Vec<u8> {
     pem.into_bytes()
 }
 
-/// Returns the contents of the plain image, which adds an empty data directory.
+/// Returns the contents of the plain image, which adds empty data directories.
 pub fn plain(program: Vec<u8>) -> Contents {
     let mut contents = base(program);
-    add_folder(&mut contents, DATA);
+    for (folder, _) in WRITABLE {
+        add_folder(&mut contents, folder);
+    }
     contents
+}
+
+/// Returns the contents of `chronik-compat`.
+pub fn compat(repo: &Repo, program: Vec<u8>, busybox: &[u8]) -> Result<Contents> {
+    let work = tempfile::tempdir()?;
+    let [root, shell] = ["root", "busybox"].map(|name| work.path().join(name));
+    fs::write(&shell, busybox)?;
+    output(Command::new("bash").arg(repo.root().join("deploy/compat-image/install")).args([&root, &shell]))?;
+    let mut contents = plain(program);
+    add_tree(&mut contents, &root, &root)?;
+    Ok(contents)
+}
+
+/// Adds the files and links below `dir`, with their paths from `root` on.
+fn add_tree(contents: &mut Contents, root: &Path, dir: &Path) -> Result<()> {
+    for found in fs::read_dir(dir)? {
+        let path = found?.path();
+        let metadata = path.symlink_metadata()?;
+        let entry = if metadata.is_dir() {
+            add_tree(contents, root, &path)?;
+            Entry::Folder
+        } else if metadata.is_symlink() {
+            Entry::Link(fs::read_link(&path)?.to_string_lossy().into_owned())
+        } else if metadata.permissions().mode() & 0o100 == 0 {
+            Entry::File(fs::read(&path)?)
+        } else {
+            Entry::Program(fs::read(&path)?)
+        };
+        add(contents, &path.strip_prefix(root)?.to_string_lossy(), entry);
+    }
+    Ok(())
 }
 
 /// Returns the contents of the image for Strimzi, which adds the scripts that the program interprets.

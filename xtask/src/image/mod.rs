@@ -2,7 +2,7 @@
 //!
 //! It builds the binary, lays out the root file system, and writes an archive that `docker load`, `podman load`
 //! and any OCI tool can read. The output is reproducible. `--for-tests` builds the variant that Testcontainers can
-//! start, and `--for-strimzi` the one for Strimzi's operator.
+//! start, `--compat` the one for compose files of Kafka's images, and `--for-strimzi` the one for Strimzi's operator.
 
 pub mod archive;
 pub mod build;
@@ -27,7 +27,7 @@ pub struct Options {
     out: Option<PathBuf>,
     #[command(flatten)]
     choice: Choice,
-    /// Name of the image [default: chronik, chronik-test or chronik-strimzi]
+    /// Name of the image [default: chronik, chronik-compat, chronik-test or chronik-strimzi]
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
     /// Include a shell and the start scripts that Testcontainers' Kafka modules expect
@@ -36,6 +36,9 @@ pub struct Options {
     /// Include the three programs that Strimzi's operator runs in a Kafka pod
     #[arg(long, conflicts_with = "for_tests")]
     for_strimzi: bool,
+    /// Include Bash and stand-ins for Kafka's scripts, for compose files that were written for Kafka's images
+    #[arg(long, conflicts_with_all = ["for_tests", "for_strimzi"])]
+    compat: bool,
 }
 
 pub fn run(options: &Options) -> Result<()> {
@@ -45,9 +48,10 @@ pub fn run(options: &Options) -> Result<()> {
     let kind = match (options.for_tests, options.for_strimzi) {
         (true, _) => Kind::ForTests,
         (_, true) => Kind::ForStrimzi,
+        _ if options.compat => Kind::Compat,
         _ => Kind::Plain,
     };
-    let contents = contents(kind, &options.choice.binary(&repo)?, &options.choice)?;
+    let contents = contents(&repo, kind, &options.choice.binary(&repo)?, &options.choice)?;
     fs::create_dir_all(&out).with_context(|| format!("create {}", out.display()))?;
     let root = out.join(kind.name().replace("chronik", "rootfs"));
     archive::write_root(&root, &contents)?;
@@ -63,10 +67,11 @@ pub fn run(options: &Options) -> Result<()> {
 }
 
 /// Returns the files of an image of this kind.
-pub fn contents(kind: Kind, binary: &Binary, choice: &Choice) -> Result<Contents> {
+pub fn contents(repo: &Repo, kind: Kind, binary: &Binary, choice: &Choice) -> Result<Contents> {
     let program = binary.program.clone();
     let mut contents = match kind {
         Kind::Plain => contents::plain(program),
+        Kind::Compat => contents::compat(repo, program, &choice.busybox()?)?,
         Kind::ForTests => contents::for_tests(program, choice.busybox()?),
         Kind::ForStrimzi => contents::for_strimzi(program),
     };

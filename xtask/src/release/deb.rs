@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 
-use super::{CANDIDATE, Files, LICENCES, Parts, pack};
+use super::{CANDIDATE, Files, LICENCES, Parts, docs, pack};
 use crate::image::config::ARCHITECTURE;
 use crate::repo::Repo;
 use crate::step::Step;
@@ -39,7 +39,7 @@ pub fn build(repo: &Repo, parts: &Parts) -> Result<(String, Vec<u8>)> {
 }
 
 fn files(repo: &Repo, parts: &Parts) -> Result<Files> {
-    let unit = repo.read("deploy/chronik.service")?.replace("/usr/local/bin/chronik", "/usr/bin/chronik");
+    let unit = repo.read("deploy/chronik.service")?.replace("/usr/local/", "/usr/");
     // Drop the unit's opening comment, which is for manual installation.
     let unit = &unit[unit.find("[Unit]").unwrap_or(0)..];
     let mut files = Files::from([
@@ -49,6 +49,7 @@ fn files(repo: &Repo, parts: &Parts) -> Result<Files> {
         ("usr/share/doc/chronik/copyright".to_owned(), (false, repo.read("LICENSE")?.into_bytes())),
         (format!("usr/share/doc/chronik/{LICENCES}"), (false, parts.licences.clone())),
     ]);
+    files.extend(docs::files(repo, docs::ALL, "usr/share/doc/chronik")?);
     let places = [
         ("bash", "usr/share/bash-completion/completions/chronik"),
         ("zsh", "usr/share/zsh/vendor-completions/_chronik"),

@@ -28,7 +28,9 @@ uPlot, in the console: MIT
 In the images:
 The GNU C Library, unchanged from the building machine's distribution: LGPL-2.1-or-later
 Mozilla's root certificates, from the crate webpki-root-certs: CDLA-Permissive-2.0
-BusyBox, only in chronik-test, unchanged from the package busybox-static: GPL-2.0-only
+BusyBox, only in chronik-compat and chronik-test, unchanged from the package busybox-static: GPL-2.0-only
+GNU Bash, only in chronik-compat, unchanged from the building machine's distribution: GPL-3.0-or-later
+The library libtinfo of ncurses, which Bash needs, likewise: X11
 
 Crates:
 ";

@@ -6,6 +6,7 @@
 
 mod crates;
 mod deb;
+mod docs;
 mod licences;
 mod sbom;
 mod wheel;
@@ -117,13 +118,17 @@ fn write_linux_files(repo: &Repo, parts: Parts, choice: &build::Choice, folder: 
     let (name, deb) = deb::build(repo, &parts)?;
     folder.write(&name, &deb)?;
     let Parts { version, binary, licences, compression, .. } = parts;
-    for kind in [Kind::Plain, Kind::ForTests, Kind::ForStrimzi] {
+    for kind in [Kind::Plain, Kind::Compat, Kind::ForTests, Kind::ForStrimzi] {
         let label = Label { kind, name: kind.name().to_owned(), version: version.clone() };
-        let image = image::archive::image(&image::contents(kind, &binary, choice)?, &label)?;
+        let image = image::archive::image(&image::contents(repo, kind, &binary, choice)?, &label)?;
         // Not compressed, because Podman 4.3 fails to load a gzipped archive with several tags.
         folder.write(&format!("{}-image-{version}-{ARCH}.tar", kind.name()), &image)?;
     }
-    folder.write(COMPOSE, repo.read(COMPOSE)?.as_bytes())?;
+    // A release has no sources to build the image from.
+    let compose = repo.read(COMPOSE)?;
+    let compose: String =
+        compose.split_inclusive('\n').filter(|line| !line.starts_with("    build:")).collect();
+    folder.write(COMPOSE, compose.as_bytes())?;
     folder.write(&format!("chronik-{version}.tgz"), &tar_gz(&chart(repo)?, Compression::best())?)?;
     let symbols = Files::from([(build::SYMBOLS.to_owned(), (false, binary.symbols))]);
     folder.write(&format!("chronik-symbols-{version}-{ARCH}.tar.gz"), &tar_gz(&symbols, compression)?)?;
@@ -171,9 +176,7 @@ fn pack(files: &Files, tool: Step) -> Result<(String, Vec<u8>)> {
 /// Returns the files of the `.tar.gz`, which can be unpacked anywhere.
 fn archive(repo: &Repo, parts: &Parts, name: &str) -> Result<Files> {
     let mut files = Files::from([(format!("{name}/chronik"), (true, parts.binary.program.clone()))]);
-    for file in ["LICENSE", "CHANGELOG.md"] {
-        files.insert(format!("{name}/{file}"), (false, repo.read(file)?.into_bytes()));
-    }
+    files.extend(docs::files(repo, docs::ALL, name)?);
     files.insert(format!("{name}/{LICENCES}"), (false, parts.licences.clone()));
     let samples =
         ["server", "cluster", "secure", "controller", "broker"].map(|sample| format!("{sample}.properties"));
@@ -192,7 +195,11 @@ fn archive(repo: &Repo, parts: &Parts, name: &str) -> Result<Files> {
 /// Returns the files of the Helm chart, as `helm package` lays them out.
 fn chart(repo: &Repo) -> Result<Files> {
     let paths = repo.files().filter_map(|file| Some((file, file.strip_prefix("deploy/helm/")?)));
-    paths.map(|(file, path)| Ok((path.to_owned(), (false, repo.read(file)?.into_bytes())))).collect()
+    let mut files = docs::files(repo, docs::OF_CHART, "chronik")?;
+    for (file, path) in paths {
+        files.insert(path.to_owned(), (false, repo.read(file)?.into_bytes()));
+    }
+    Ok(files)
 }
 
 /// Builds a gzipped tar of `files` and their parent directories.
@@ -203,7 +210,7 @@ fn tar_gz(files: &Files, compression: Compression) -> Result<Vec<u8>> {
         for (at, _) in path.match_indices('/') {
             let folder = &path[..=at];
             if !last.starts_with(folder) {
-                add_folder(&mut archive, folder, 0)?;
+                add_folder(&mut archive, folder, None)?;
             }
         }
         add_file(&mut archive, path, content, if *is_program { 0o755 } else { 0o644 })?;

@@ -135,7 +135,7 @@ fn split_anchor(link: &str) -> (&str, &str) {
 }
 
 /// Resolves a link on `page` to a path relative to the root.
-pub(super) fn resolve(page: &str, link: &str) -> String {
+pub fn resolve(page: &str, link: &str) -> String {
     let mut parts: Vec<&str> = page.split('/').collect();
     parts.pop();
     for part in link.split('/') {

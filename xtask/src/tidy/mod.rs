@@ -24,6 +24,8 @@ use anyhow::{Result, bail};
 
 use crate::repo::Repo;
 
+pub use docs::resolve;
+
 /// One violation of a rule.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Finding {

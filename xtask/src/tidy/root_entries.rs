@@ -11,6 +11,7 @@ const ALLOWED: &[&str] = &[
     ".cargo",
     ".ci",
     ".config",
+    ".dockerignore",
     ".github",
     ".gitignore",
     "ARCHITECTURE.md",

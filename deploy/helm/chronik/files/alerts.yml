@@ -1,4 +1,5 @@
 # Rules for Prometheus; docs/operate/alerts.md says what to do about each. `for` is long enough for a restart of a node.
+# That page is in the release's archive, in its chart, and in /usr/share/doc/chronik of its Debian package.
 # A cluster is all targets with the same `cluster`, `namespace` and `job`. The first two may be missing.
 groups:
   - name: chronik-scrapes

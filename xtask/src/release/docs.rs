@@ -1,0 +1,61 @@
+//! The documentation that packages carry. Pages keep their paths of the checkout, by which alerts, samples and messages
+//! name them. A link to a file that the package lacks becomes plain text, so every link that is left works.
+
+use std::fs;
+
+use anyhow::{Context, Result};
+
+use super::Files;
+use crate::repo::Repo;
+use crate::tidy::resolve;
+
+/// How the paths of the whole documentation begin, with the files that its guides tell the reader to load.
+pub const ALL: &[&str] = &[
+    "ARCHITECTURE.md",
+    "CHANGELOG.md",
+    "LICENSE",
+    "README.md",
+    "SECURITY.md",
+    "docs/",
+    "deploy/grafana/",
+    "deploy/prometheus/alerts.yml",
+    "deploy/secure.properties",
+];
+/// The chart's pages. Helm stores a chart's files in a Secret, which is too small for all.
+pub const OF_CHART: &[&str] =
+    &["docs/operate/alerts.md", "docs/operate/kubernetes.md", "docs/reference/helm-values.md"];
+
+/// Returns the files whose paths begin with one of `chosen`, below `folder`.
+pub fn files(repo: &Repo, chosen: &[&str], folder: &str) -> Result<Files> {
+    let is_carried = |path: &str| chosen.iter().any(|start| path.starts_with(start));
+    let mut files = Files::new();
+    for path in repo.files().filter(|path| is_carried(path)) {
+        let content = fs::read(repo.root().join(path)).with_context(|| format!("read {path}"))?;
+        files.insert(format!("{folder}/{path}"), (false, content));
+    }
+    for page in repo.files_ending(".md").filter(|page| is_carried(page)) {
+        let text = unlink(&repo.read(page)?, |link| {
+            let path = link.split('#').next().unwrap_or_default();
+            let target = resolve(page, path);
+            !path.is_empty() && repo.root().join(&target).exists() && !is_carried(&target)
+        });
+        files.insert(format!("{folder}/{page}"), (false, text.into_bytes()));
+    }
+    Ok(files)
+}
+
+/// Replaces each link whose target `is_missing` with its text.
+fn unlink(text: &str, is_missing: impl Fn(&str) -> bool) -> String {
+    let mut parts = text.split("](");
+    let mut result = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        match part.split_once(')').zip(result.rfind('[')) {
+            Some(((link, rest), opening)) if is_missing(link) => {
+                result.remove(opening);
+                result.push_str(rest);
+            }
+            _ => result.extend(["](", part]),
+        }
+    }
+    result
+}
