@@ -11,7 +11,8 @@ for name in $(compgen -e "$prefix"); do
     key=${name#"$prefix"} && key=${key,,}
     echo "${key//_/.}=${!name}"
 done >> /tmp/server.properties
-java=(java -Xmx400m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp '/libs/*')
+java=(java -Xmx400m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC
+    -XX:+UnlockDiagnosticVMOptions -XX:-BytecodeVerificationRemote -cp '/libs/*')
 dir=$(sed -n 's/^log.dirs=//p' /tmp/server.properties | tail -1)
 [ -e "${dir:-/tmp/kafka-logs}/meta.properties" ] ||
     "${java[@]}" kafka.tools.StorageTool format --cluster-id "$id" --config /tmp/server.properties

@@ -72,7 +72,8 @@ pub fn unfit_file_system(path: &Path) -> Option<UnfitFileSystem> {
 pub fn mounts() -> Option<Vec<crate::Mount>> {
     let parse = |line: &str| {
         let mut paths = line.split(' ').skip(3).map(|path| path.replace("\\040", " "));
-        let (source, point) = (paths.next()?, paths.next()?);
+        let source = paths.next()?;
+        let point = paths.next()?;
         Some(crate::Mount { point, source, is_memory: line.contains(" - tmpfs ") })
     };
     let table = std::fs::read("/proc/self/mountinfo").ok()?;
