@@ -14,7 +14,7 @@ import pytest
 from harness import install, proc
 from ship.engines import Docker
 
-pytestmark = [pytest.mark.long, pytest.mark.alone, pytest.mark.chronik_only, pytest.mark.with_kafka, pytest.mark.root]
+pytestmark = [pytest.mark.long, pytest.mark.timed, pytest.mark.chronik_only, pytest.mark.with_kafka, pytest.mark.root]
 FILES = pathlib.Path(__file__).with_name("switch")
 USERS = {"apache": "1000:1000", "confluent": "1000:1000", "bitnami": "1001:0"}
 
