@@ -157,11 +157,6 @@ impl Connection {
         self.client.is_node()
     }
 
-    /// Records the link's round trip, which decides whether records are sent ahead to a follower.
-    pub fn note_round_trip(&self, round_trip: Duration) {
-        self.client.stream.lock().round_trip = Some(round_trip);
-    }
-
     /// Returns whose share of the node the connection uses.
     pub fn party(&self) -> Party {
         if self.is_authenticated() {

@@ -33,10 +33,6 @@ pub fn listen(world: &World, network: &Network, life: Life, node: &Arc<Node>, at
     let node = Arc::clone(node);
     let accept = move |socket: Socket| {
         let serving = Serving { connection: node.connect(peer.clone()), socket };
-        // Every third node takes its links for too short to send records ahead.
-        if node.id().0 % 3 == 0 {
-            serving.connection.note_round_trip(std::time::Duration::ZERO);
-        }
         world.spawn(life, Box::pin(serving.run()));
     };
     network.listen(host, port, life, Arc::new(accept));

@@ -154,9 +154,4 @@ impl Accepted {
         drop(queue);
         self.window.adjust(stream, is_node, queue_delay);
     }
-
-    /// Returns the shortest round trip so far, or `Duration::MAX` if the system does not tell.
-    pub fn round_trip(&self) -> Duration {
-        self.window.round_trip
-    }
 }

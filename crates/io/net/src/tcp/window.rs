@@ -44,7 +44,7 @@ impl SendBuffer {
 
 pub(super) struct Window {
     /// The shortest round trip so far. The kernel's own minimum expires.
-    pub(super) round_trip: Duration,
+    round_trip: Duration,
     is_same_host: bool,
     /// Whether the packets to a near peer wait in a queue.
     is_queued: bool,

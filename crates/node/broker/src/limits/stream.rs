@@ -16,9 +16,6 @@ const PARTITIONS_MAX: usize = 2000;
 const SPACING_MIN: Duration = Duration::from_millis(1);
 /// The spacing doubles with every so many unconfirmed responses, so that the requests last for a long round trip.
 const SPACING_DOUBLES_AFTER: usize = 6;
-/// On a shorter link nothing is sent ahead. The next response is there within this time after a confirmation, has newer
-/// records than the spacing would allow, and costs both sides less than several small ones.
-const ROUND_TRIP_MIN: Duration = Duration::from_micros(250);
 
 /// The stream of one connection.
 #[derive(Default)]
@@ -32,15 +29,6 @@ pub(crate) struct Stream {
     /// works with them, after an error, and when no request is left.
     pub(crate) latest: Option<Box<(FetchContext, FetchRequest)>>,
     pub(crate) window: Window,
-    pub(crate) round_trip: Option<Duration>,
-}
-
-impl Stream {
-    /// Returns how many bytes may be sent now.
-    pub(crate) fn room(&self, bytes_max: usize) -> usize {
-        let is_short = self.round_trip.is_some_and(|time| time < ROUND_TRIP_MIN);
-        if is_short && !self.window.0.is_empty() { 0 } else { self.window.room(bytes_max) }
-    }
 }
 
 /// The responses with records that the follower has not processed yet, oldest first.
@@ -73,9 +61,9 @@ impl Window {
         while self.0.pop_front_if(is_before).is_some() {}
     }
 
-    /// Returns how many bytes are free. The partitions are bounded too, since each costs the follower an append, and the
-    /// next response waits for that.
-    fn room(&self, bytes_max: usize) -> usize {
+    /// Returns how many bytes may be sent now. The partitions are bounded too, since each costs the follower an append,
+    /// and the next response waits for that.
+    pub(crate) fn room(&self, bytes_max: usize) -> usize {
         let partitions: usize = self.0.iter().map(|sent| sent.partitions).sum();
         if partitions >= PARTITIONS_MAX || self.0.len() >= 2 * STREAM_REQUESTS {
             return 0;
@@ -122,15 +110,6 @@ mod tests {
         });
         assert_eq!(rooms, [0, 5, 15, 15, 25]);
         assert_eq!(window.room(0), 1, "one batch is sent whatever the limit");
-    }
-
-    #[test]
-    fn a_short_link_has_one_response_at_a_time() {
-        let room = |micros, unconfirmed| {
-            let round_trip = Some(Duration::from_micros(micros));
-            Stream { window: window(1..=unconfirmed, 1), round_trip, ..Stream::default() }.room(100)
-        };
-        assert_eq!([room(50, 0), room(50, 1), room(1000, 1)], [100, 0, 90]);
     }
 
     #[test]

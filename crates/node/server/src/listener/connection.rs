@@ -332,9 +332,6 @@ impl<T: Transport> Socket<T> {
     fn write(&mut self, cx: &mut Context<'_>) -> Result<Step, Ended> {
         let link_rate = || self.node.config().network.link_bytes_per_second;
         let is_node = self.connection.is_node();
-        if is_node {
-            self.connection.note_round_trip(self.tcp.round_trip());
-        }
         let written = self.tcp.write(&mut self.transport, &mut self.outgoing, is_node, link_rate, cx)?;
         if written == 0 {
             return Ok(Step::Stuck);

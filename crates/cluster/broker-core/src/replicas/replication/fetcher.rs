@@ -43,7 +43,7 @@ const HELD_BACK_MAX: Duration = Duration::from_secs(1);
 const NEVER: Duration = Duration::MAX;
 /// The wait between two attempts to add partitions that send no request, so that other tasks get the thread.
 const YIELD: Duration = Duration::from_millis(1);
-/// A stream's window holds what the follower appends and syncs in this time.
+/// A stream's window shrinks if the follower needs longer to append and sync what was sent ahead.
 const ROUND_TIME: Duration = Duration::from_millis(100);
 /// The most partitions that one request adds to the session.
 const ADDED_MAX: usize = 2000;
@@ -76,7 +76,7 @@ pub(super) struct Fetcher {
     is_streamed: bool,
     /// In a stream, the session epoch of the last request that is known to have taken effect.
     applied_epoch: i32,
-    /// The most bytes that a stream may send ahead, by the speed of the last round ([`window_after`]).
+    /// The most bytes that a stream may send ahead, by the speed of the last rounds ([`window_after`]).
     window_bytes: u32,
     /// Whether the leader has yet to be told that records have been processed, which makes room in its window.
     has_made_room: bool,
@@ -182,7 +182,8 @@ impl Fetcher {
         // No producer waits for the rounds of a catch-up fetcher.
         if bytes > 0 && !self.inbox.is_catch_up() {
             let took = self.replicas.cluster.env.elapsed().saturating_sub(began);
-            self.window_bytes = window_after(bytes, took, partitions, self.config().partition_bytes_max);
+            let single = partitions.max(1).saturating_mul(self.config().partition_bytes_max as usize);
+            self.window_bytes = window_after(self.window_bytes, bytes, took, single);
         }
         match error {
             Some(error) => self.lost(&error).await,
@@ -578,12 +579,20 @@ impl Fetcher {
     }
 }
 
-/// Returns a stream's window after a round that has synced `bytes` of so many `partitions`. More than a slow disk takes
-/// would only make all partitions wait behind a busy one. It is never below what a single response could have held.
-fn window_after(bytes: usize, took: Duration, partitions: usize, partition_bytes_max: u32) -> u32 {
-    let by_speed = bytes as u128 * ROUND_TIME.as_micros() / took.as_micros().max(1);
-    let least = partitions.max(1) as u128 * u128::from(partition_bytes_max);
-    u32::try_from(by_speed.max(least)).unwrap_or(u32::MAX)
+/// Returns a stream's window after a round that has synced `bytes`. One response could have held `single` bytes of its
+/// partitions.
+///
+/// More than a slow disk takes would only make all partitions wait behind a busy one. But a small round shows the disk's
+/// latency and not its rate, and a long link needs many rounds in flight, so only a large and slow one shrinks it.
+fn window_after(before: u32, bytes: usize, took: Duration, single: usize) -> u32 {
+    let wanted = if took <= ROUND_TIME {
+        u128::from(before) * 5 / 4
+    } else if bytes > single {
+        bytes as u128 * ROUND_TIME.as_micros() / took.as_micros()
+    } else {
+        before.into()
+    };
+    u32::try_from(wanted.max(single as u128)).unwrap_or(u32::MAX)
 }
 
 fn request(
@@ -616,11 +625,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_window_follows_the_disk_down_to_a_single_response() {
-        let window = |ms, partitions| window_after(10_000, Duration::from_millis(ms), partitions, 1000);
-        assert_eq!(
-            [window(10, 1), window(400, 1), window(4000, 1), window(4000, 7)],
-            [100_000, 2500, 1000, 7000]
-        );
+    fn only_a_large_and_slow_round_shrinks_the_window() {
+        for (bytes, ms, window) in
+            [(500, 40, 10_000), (500, 200, 8000), (6000, 200, 3000), (6000, 2000, 1000)]
+        {
+            assert_eq!(
+                window_after(8000, bytes, Duration::from_millis(ms), 1000),
+                window,
+                "{bytes} in {ms} ms"
+            );
+        }
+        assert_eq!(window_after(u32::MAX, 1, Duration::ZERO, 1000), u32::MAX);
     }
 }

@@ -84,7 +84,7 @@ async fn answer(
         let next_send = {
             let stream = client.stream.lock();
             is_due |= stream.started - stream.answered > STREAM_REQUESTS;
-            limits.max_bytes = if is_backed_up { 0 } else { stream.room(limits.max_bytes) };
+            limits.max_bytes = if is_backed_up { 0 } else { stream.window.room(limits.max_bytes) };
             limits.min_bytes = limits.max_bytes.min(limits.min_bytes).max(1);
             stream.window.next_send()
         };
