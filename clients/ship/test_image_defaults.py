@@ -160,8 +160,10 @@ def test_node_asks_for_voters_only_if_its_data_had_some(plain, had_voters):
 
 def test_new_data_goes_to_the_mounted_volume_as_the_former_images_user(bitnami):
     bitnami.volumes, bitnami.env["KAFKA_KRAFT_CLUSTER_ID"] = ["/bitnami"], CLUSTER
+    bitnami.write(f"{BITNAMI}/.gitkeep", "")
     proc.run(bitnami.inside("chronik", "format"))
     assert bitnami.start() == CLUSTER
+    bitnami.path(f"{BITNAMI}/.gitkeep").unlink()
     assert bitnami.owners(BITNAMI) == {"1001:0"}
 
 
@@ -181,6 +183,7 @@ def test_mounted_file_is_read_with_the_precedence_of_its_image(compat, file, par
     (None, {"KAFKA_CFG_ZOOKEEPER_CONNECT": "zookeeper:2181", "KAFKA_CFG_PROCESS_ROLES": ""}, "runs with ZooKeeper"),
     (None, {"KAFKA_NODE_ID": 2}, "give node.id different values"),
     (None, {"KAFKA_LOG_RETENTION_MS": 1}, "rename it to KAFKA_CFG_LOG_RETENTION_MS"),
+    (None, {"KAFKA_OFFSETS_RETENTION_MINUTES": 1}, "rename it to KAFKA_CFG_OFFSETS_RETENTION_MINUTES"),
     (None, {"KAFKA_NODE_ID_COMMAND": "echo 1"}, "as KAFKA_CFG_NODE_ID"),
     (None, {"KAFKA_CFG_CONTROLLER_QUORUM_VOTERS": "1@a:9093,2@b:9093"}, "KAFKA_KRAFT_CLUSTER_ID: "),
     ("/bitnami/kafka/config/kafka_jaas.conf",
@@ -191,6 +194,17 @@ def test_what_would_change_its_meaning_stops_the_node(bitnami, file, env, advice
         bitnami.write(file, "version=0\n")
     bitnami.env |= env
     assert advice in bitnami.refusal()
+
+
+def test_variables_do_not_override_the_file_of_a_former_command(compat):
+    compat.write_settings("/server.properties", {"log.retention.ms": -1})
+    compat.env, compat.command = {"KAFKA_LOG_RETENTION_MS": 1}, ["chronik", "start", "--config", "/server.properties"]
+    assert "move it into the file as log.retention.ms" in compat.refusal()
+
+
+def test_users_that_a_script_would_have_added_stop_the_node(compat):
+    compat.write("/etc/confluent/docker/ensure", "kafka-storage format --add-scram USER\n")
+    assert "chronik format --add-scram" in compat.refusal()
 
 
 def test_lines_for_bitnamis_logins_and_tls_keep_strangers_out(bitnami):
@@ -237,7 +251,7 @@ def test_health_checks_and_scripts_that_create_topics(compat):
     for probe in probes:
         proc.eventually(lambda: shell(probe))
     assert "exists" in shell(create, expect=1) and shell(f"{create} --if-not-exists") == ""
-    listed = shell(f"kafka-topics.sh --list --exclude-internal --bootstrap-server=PLAINTEXT://{compat.address}")
+    listed = shell(f"kafka-topics.sh --list --bootstrap-server=PLAINTEXT://{compat.address}")
     assert listed == "orders\n"
     shell(f"kafka-topics {server} --alter --topic orders --partitions 3")
     proc.eventually(lambda: shell(f"kafka-topics {server} --describe --topic 'ord.*' | cut -f3 | grep 'Count: 3'"))

@@ -17,11 +17,17 @@ use crate::Loaded;
 const ALIASES: &[(&str, &str)] = &[
     ("KAFKA_KRAFT_CLUSTER_ID", "KAFKA_CLUSTER_ID"),
     ("KAFKA_LOGS_DIRS", "KAFKA_CFG_LOG_DIRS"),
-    ("KAFKA_LOG_RETENTION_BYTES", "KAFKA_CFG_LOG_RETENTION_BYTES"),
-    ("KAFKA_LOG_RETENTION_HOURS", "KAFKA_CFG_LOG_RETENTION_HOURS"),
     ("KAFKA_MAX_MESSAGE_BYTES", "KAFKA_CFG_MESSAGE_MAX_BYTES"),
     ("KAFKA_SEGMENT_BYTES", "KAFKA_CFG_LOG_SEGMENT_BYTES"),
 ];
+/// The keys whose variables it also takes without `CFG_`.
+const WITH_EITHER_PREFIX: &str = "advertised.listeners broker.id controller.quorum.voters default.replication.factor \
+    delete.topic.enable inter.broker.listener.name listener.security.protocol.map listeners log.dirs \
+    log.flush.interval.messages log.flush.interval.ms log.retention.bytes log.retention.hours log.segment.bytes \
+    message.max.bytes node.id num.io.threads num.network.threads num.partitions num.recovery.threads.per.data.dir \
+    offsets.topic.replication.factor process.roles socket.receive.buffer.bytes socket.request.max.bytes \
+    socket.send.buffer.bytes ssl.endpoint.identification.algorithm transaction.state.log.min.isr \
+    transaction.state.log.replication.factor zookeeper.connect";
 /// Its variables that give a value by a command or a file, each with the one that gives the value itself.
 const INDIRECT: &[(&str, &str)] = &[
     ("KAFKA_NODE_ID_COMMAND", "KAFKA_CFG_NODE_ID"),
@@ -46,6 +52,10 @@ pub(super) fn owns(variables: &BTreeMap<String, String>) -> bool {
 /// Returns the directory for mounted configuration files.
 pub(super) fn config_dir(variables: &BTreeMap<String, String>) -> &Path {
     Path::new(variables.get("KAFKA_MOUNTED_CONF_DIR").map_or("/bitnami/kafka/config", String::as_str))
+}
+
+pub(super) fn takes_either_prefix(key: &str) -> bool {
+    WITH_EITHER_PREFIX.split_whitespace().any(|known| known == key)
 }
 
 /// Resolves an alias.

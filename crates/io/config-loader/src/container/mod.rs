@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Error, Result, anyhow, bail, ensure};
-use chronik_config::NodeConfig;
+use chronik_config::{NodeConfig, Scope};
 
 use crate::settings::{Origin, Settings};
 use crate::{Arguments, Loaded, builtin, environment};
@@ -33,15 +33,6 @@ const UNCLEAR_FILES: &[&str] = &[
     "/opt/bitnami/kafka/config/server.properties",
     "/opt/bitnami/kafka/config/kraft/server.properties",
 ];
-/// How the keys begin that delete records or grant access. They must not take effect only because the image changed.
-const RISKY_KEYS: &[&str] = &[
-    "log.retention.",
-    "log.cleanup.",
-    "unclean.leader.",
-    "allow.everyone.",
-    "super.users",
-    "ssl.client.auth",
-];
 
 /// The container that this process runs in.
 pub(crate) struct Container {
@@ -49,6 +40,8 @@ pub(crate) struct Container {
     is_compat: bool,
     /// Whether the container was set up for Bitnami's image.
     is_bitnami: bool,
+    /// Whether the command line names a configuration file.
+    names_file: bool,
     /// The configuration file, if the command line names none and one is mounted.
     pub(crate) file: Option<PathBuf>,
     /// The variables that are not empty.
@@ -72,7 +65,13 @@ impl Container {
         } else {
             (None, bitnami::owns(&variables))
         };
-        Ok(Some(Container { is_compat: image == "compat", is_bitnami, file, variables }))
+        Ok(Some(Container {
+            is_compat: image == "compat",
+            is_bitnami,
+            names_file: arguments.config.is_some(),
+            file,
+            variables,
+        }))
     }
 
     /// Returns the variables to take settings from.
@@ -86,6 +85,7 @@ impl Container {
     ) -> Result<Vec<(String, String)>> {
         let mut selected = Vec::new();
         let mut seen = BTreeMap::new();
+        let mut doubtful = Vec::new();
         for (given, value) in environment {
             let name = if self.is_bitnami { bitnami::usual_name(given)? } else { given };
             let Some((key, meant)) = environment::setting(name, value)? else { continue };
@@ -108,17 +108,24 @@ impl Container {
                 bail!("{other} and {given} give {key} different values: remove one of them");
             }
             let usual = self.variable(&key);
-            if RISKY_KEYS.iter().any(|start| key.starts_with(start))
-                && name != usual
-                && !self.variables.contains_key(&usual)
-            {
-                bail!(
-                    "{given} has another prefix than the other variables, so Kafka's image has probably ignored it. It \
-                     can delete records or grant access: remove it, or rename it to {usual}"
-                );
+            let has_other_prefix = name.starts_with("KAFKA_CFG_") != self.is_bitnami
+                && !(self.is_bitnami && bitnami::takes_either_prefix(&key))
+                && !self.variables.contains_key(&usual);
+            if is_kafkas && chronik_config::find(Scope::Broker, &key).is_some() {
+                if self.is_compat && self.names_file {
+                    doubtful.push(format!("{given}: remove it, or move it into the file as {key}"));
+                } else if has_other_prefix {
+                    doubtful.push(format!("{given}: remove it, or rename it to {usual}"));
+                }
             }
             selected.push((name.to_owned(), value.clone()));
         }
+        ensure!(
+            doubtful.is_empty(),
+            "Kafka has probably ignored these variables, and they must not take effect only because the image has \
+             changed:\n  {}",
+            doubtful.join("\n  ")
+        );
         Ok(selected)
     }
 

@@ -52,6 +52,8 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let mut topics = client.retry(Client::all_topics)?;
     topics
         .retain(|topic| pattern.is_match(&topic.name) && !(arguments.exclude_internal && topic.is_internal));
+    // Kafka has no such topic, and a script may wait until the list is not empty.
+    topics.retain(|topic| topic.name != chronik_metadata::cluster::META_TOPIC);
     topics.sort_by(|one, other| one.name.cmp(&other.name));
     let may_be_none = arguments.list || arguments.if_exists || arguments.topic.is_none();
     ensure!(may_be_none || !topics.is_empty(), "the topic {given} does not exist");
