@@ -129,6 +129,9 @@ impl Loss {
             }
         }
         loss.add_all(client, limited);
+        if !client.retry(crate::facts::brokers)?.is_all_allowed {
+            loss.unknown.push("any topics that you may not describe".to_owned());
+        }
         let sentences = [
             (&loss.overdue, format!("Retention may then delete about {} of", loss.expiring)),
             (&loss.unknown, "It could not be measured what retention deletes of".to_owned()),

@@ -96,6 +96,7 @@ fn ask(arguments: &Arguments, address: &Address) -> Result<Healthy> {
         let lost = format!("{address} answers, but {NO_CONTROLLER}");
         match describe(&mut client_until(arguments, address, deadline)) {
             Ok(quorum) => quorum.leader.0,
+            Err(error) if error.is_denied() => return Err(error.into()),
             // A timeout means that the broker is still waiting for a controller to forward the request to.
             Err(Error::Silent { .. }) => bail!(lost),
             Err(error) => return Err(error).context(lost),

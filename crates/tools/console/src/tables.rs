@@ -8,7 +8,7 @@ use chronik_admin::view::{Cell, tables as view};
 use maud::{Markup, html};
 
 use crate::page;
-use crate::parts::{command, explained, live, quoted, status};
+use crate::parts::{command, explained, live, quoted, status, with_code};
 use crate::table::{self, facts};
 use crate::visit::{Answer, Visit, link};
 
@@ -53,7 +53,7 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
                     @let all = view::by_column(&preview);
                     (table::Table::new(visit, "columns-", view::columns(&all)).whole().page("").render())
                 },
-                Err(error) => p.quiet { "They cannot be shown: " (format_error(&error)) "." },
+                Err(error) => p.quiet { "They cannot be shown: " (with_code(&format_error(&error))) "." },
             }
         }
         section { h2 { "Query it" }
@@ -63,7 +63,7 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
                     button.quiet.copy type="button" hidden { "Copy" }
                     pre tabindex="0" { code { (reader.lines(&catalog, name)) } }
                 } },
-                Err(error) => p.quiet { "Its catalog is unknown: " (format_error(&error)) "." },
+                Err(error) => p.quiet { "Its catalog is unknown: " (with_code(&format_error(&error))) "." },
             }
         }
         (command(visit, &format!("table describe {}", quoted(name))))

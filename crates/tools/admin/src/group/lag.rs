@@ -20,7 +20,7 @@ pub struct Row {
     pub partition: i32,
     /// `None` if the partition is assigned, or others of its topic have committed offsets, but it has none.
     pub committed: Option<Committed>,
-    /// The end offset; `None` if the topic was deleted.
+    /// The end offset; `None` if the topic was deleted, or if [`rows_now`] got no answer.
     pub end: Option<i64>,
     /// The client id and host of the member that the partition is assigned to.
     pub owner: Option<String>,
@@ -57,14 +57,31 @@ impl Row {
 /// # Errors
 /// The group's offsets, or the metadata or end offsets of its topics, cannot be fetched.
 pub fn rows_of(client: &mut Client, described: &Described) -> Result<Vec<Row>, Error> {
+    rows(client, described, true)
+}
+
+/// Like [`rows_of`], but does not wait for leaders: a partition whose leader does not answer has no end offset.
+///
+/// # Errors
+/// The group's offsets, or the metadata of its topics, cannot be fetched.
+pub fn rows_now(client: &mut Client, described: &Described) -> Result<Vec<Row>, Error> {
+    rows(client, described, false)
+}
+
+fn rows(client: &mut Client, described: &Described, waits: bool) -> Result<Vec<Row>, Error> {
     let group = &described.group;
     let mut committed = client.retry(|client| coordinator::committed(client, group))?;
     let owners = described.owners();
     let mut all: BTreeSet<(String, i32)> = committed.keys().chain(owners.keys()).cloned().collect();
     let others = client.partitions_of(all.iter().map(|(topic, _)| topic.as_str()).collect())?;
-    all.extend(others);
+    all.extend(others.iter().cloned());
     let wanted = by_topic(all.iter().map(|(topic, partition)| (topic.as_str(), *partition)));
-    let ends = client.every_offset(&wanted, At::End)?;
+    let ends = if waits {
+        client.every_offset(&wanted, At::End)?
+    } else {
+        let answered = client.end_offsets(&wanted)?;
+        others.into_iter().map(|key| (key.clone(), answered.get(&key).copied())).collect()
+    };
     // The source topics of a streams task may differ in their number of partitions, so not all of its partitions exist.
     let all: Vec<_> =
         all.into_iter().filter(|key| committed.contains_key(key) || ends.contains_key(key)).collect();

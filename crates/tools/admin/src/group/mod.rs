@@ -15,6 +15,6 @@ pub use delete::{delete, delete_offsets};
 pub use describe::{
     Described, Kind, Member, check_empty, describe, describe_if_exists, member_counts, own_settings,
 };
-pub use lag::{Row, find_oldest, rows_of};
+pub use lag::{Row, find_oldest, rows_now, rows_of};
 pub use reset::{Move, OutOfRange, To, execute, plan};
 pub use totals::{Total, Totals, sum_by_topic, totals};

@@ -78,6 +78,8 @@ pub fn byte_count(text: &str) -> Result<u64, String> {
         (_, prefix) => (1000_f64, prefix.or(unit.is_empty().then_some(""))),
     };
     let power = (0..).zip(["", "k", "m", "g", "t"]).find(|(_, known)| Some(*known) == prefix);
+    // The point of `500.000` separates thousands.
+    let power = power.filter(|(power, _)| *power > 0 || !number.contains('.'));
     let bytes =
         number.trim().parse::<f64>().ok().zip(power).map(|(count, (power, _))| count * base.powi(power));
     let bytes = bytes.filter(|bytes| (1.0..=i64::MAX as f64).contains(bytes));
@@ -155,7 +157,7 @@ mod tests {
         ] {
             assert_eq!(byte_count(text), Ok(bytes), "{text}");
         }
-        for bad in ["", "0", "-1", "MB", "1M", "1iB", "1PB", "inf", "1e3", "99999999TB"] {
+        for bad in ["", "0", "-1", "MB", "1M", "1iB", "1PB", "inf", "1e3", "500.000", "99999999TB"] {
             assert!(byte_count(bad).is_err(), "{bad}");
         }
     }
@@ -167,6 +169,7 @@ mod tests {
             ("retention.ms=30", "30"),
             ("retention.ms=-1", "-1"),
             ("retention.ms=soon", "soon"),
+            ("retention.ms=604,800s", "604,800s"),
             ("retention.bytes=1GB", "1000000000"),
             ("retention.bytes=-1", "-1"),
             ("ssl.key.password=7d", "7d"),

@@ -56,7 +56,8 @@ pub fn duration(text: &str) -> Result<Duration, String> {
     let parsed = if is_number(text) {
         text.parse::<u32>().ok().map(|seconds| Duration::from_secs(seconds.into()))
     } else {
-        let span = text.parse::<Span>().ok();
+        // jiff takes the comma of `604,800s` for a decimal point.
+        let span = text.parse::<Span>().ok().filter(|_| !text.contains(','));
         span.and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?.try_into().ok())
     };
     parsed.ok_or_else(|| "write it as 500ms, 30s, 1h30m or 7d".to_owned())

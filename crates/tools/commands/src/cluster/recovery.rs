@@ -87,7 +87,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
             let missing = joined(&recovery.missing_brokers, ",");
             ensure!(
                 missing.is_empty(),
-                "the elections wait for broker {missing}: start it, or add --without {missing}"
+                "the elections wait for broker {missing}: start it, or first run `chronik cluster recovery --without {missing}`"
             );
             ask_about_losses(&mut client)?;
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use chronik_admin::group::streams::{self, Subtopology};
-use chronik_admin::group::{Described, Kind, Row, describe, find_oldest, own_settings, rows_of};
+use chronik_admin::group::{Described, Kind, Row, describe, find_oldest, own_settings, rows_now};
 use chronik_admin::queue::{Status, status};
 use chronik_admin::view::{self, Cell};
 use chronik_admin::{Client, Error};
@@ -45,7 +45,7 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
 impl Description {
     fn ask(client: &mut Client, name: &str) -> Result<Description, Error> {
         let group = client.retry(|client| describe(client, name))?;
-        let mut offsets = if group.kind == Kind::Share { Ok(Vec::new()) } else { rows_of(client, &group) };
+        let mut offsets = if group.kind == Kind::Share { Ok(Vec::new()) } else { rows_now(client, &group) };
         if let Ok(rows) = &mut offsets {
             find_oldest(client, rows);
         }

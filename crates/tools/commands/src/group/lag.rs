@@ -7,6 +7,7 @@ use anyhow::Result;
 use chronik_admin::group::coordinator;
 use chronik_admin::group::{Kind, Row, Total, describe, find_oldest, rows_of};
 use chronik_admin::queue::status;
+use chronik_admin::text::counted;
 use chronik_admin::view::{self, Cell, View};
 use serde_json::Value;
 
@@ -80,5 +81,11 @@ pub(super) fn print(rows: &[Row], printer: &mut Printer) -> Result<()> {
         .column("Total lag", Cell::Count, |(_, total)| total.lag_text())
         .column("Partitions without commit", Cell::Count, |(_, total)| total.without_commit)
         .shown_if(totals.iter().any(|(_, total)| total.without_commit > 0), &["Partitions without commit"]);
-    printer.rows(&view)
+    printer.rows(&view)?;
+    match rows.iter().filter(|row| row.end.is_none()).count() {
+        0 => Ok(()),
+        count => {
+            printer.line(format!("This leaves out {} whose end is unknown.", counted(count, "partition")))
+        }
+    }
 }

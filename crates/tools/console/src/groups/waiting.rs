@@ -10,7 +10,7 @@ use maud::{Markup, html};
 
 use super::offset_link;
 use crate::page;
-use crate::parts::{command, confirm, explained, quoted};
+use crate::parts::{command, confirm, explained, quoted, with_code};
 use crate::table::Table;
 use crate::visit::{Answer, Visit, link};
 
@@ -29,7 +29,9 @@ pub(super) fn tables(visit: &Visit, client: &mut Client, id: &str, deferred: &De
     let Some(summary) = deferred.summary() else { return html! {} };
     let waiting = match deferred.waiting(client, LISTED_MAX) {
         Ok(waiting) => waiting,
-        Err(error) => return html! { h2 { "Waiting" } p { (summary) ". They are not shown: " (error) } },
+        Err(error) => {
+            return html! { h2 { "Waiting" } p { (summary) ". They are not shown: " (with_code(&error.to_string())) } };
+        }
     };
     let paused = Table::new(visit, "paused-", view::paused(&waiting.paused))
         .draw("Offset", |one| offset_link(&one.of.topic, one.of.partition, Some(one.item.offset)))

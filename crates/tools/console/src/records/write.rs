@@ -17,7 +17,7 @@ use maud::{Markup, html};
 use super::delivery;
 use super::format::Format;
 use crate::node::ParsedVersion;
-use crate::parts::{command, quoted, topic_link};
+use crate::parts::{command, quoted, topic_link, with_code};
 use crate::registry::{Registry, latest};
 use crate::response;
 use crate::topics::find;
@@ -162,7 +162,7 @@ pub(crate) fn write(visit: &Visit) -> Result<Answer> {
         Err(error) => {
             let cause = error.downcast_ref::<Error>();
             let notice = html! { p.bad role="alert" {
-                (format_error(&error))
+                (with_code(&format_error(&error)))
                 @if cause.is_some_and(Error::is_outcome_unknown) { " The record may have been written nevertheless." }
             } };
             let status = if cause.is_some_and(Error::is_denied) {

@@ -8,7 +8,7 @@ use maud::{Markup, html};
 
 use super::change;
 use crate::page;
-use crate::parts::{command, explained, live, quoted, status};
+use crate::parts::{command, explained, live, quoted, status, with_code};
 use crate::table::{Table, facts};
 use crate::visit::{Answer, Visit, link};
 
@@ -46,8 +46,9 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
     let findings = health::schedule(&schedule);
     let totals = view::schedules(std::slice::from_ref(&schedule)).shown_if(false, &["Schedule", "Note"]);
     let partitions = Table::new(visit, "p-", view::partitions(&schedule)).short().page("partition");
-    let records = records(visit, &mut client, &schedule)
-        .unwrap_or_else(|error| html! { p.quiet { "The records are not shown: " (error) } });
+    let records = records(visit, &mut client, &schedule).unwrap_or_else(
+        |error| html! { p.quiet { "The records are not shown: " (with_code(&error.to_string())) } },
+    );
     let content = html! {
         div.title {
             h1 { (name) } (status(&findings))

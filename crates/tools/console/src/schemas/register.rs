@@ -9,7 +9,7 @@ use chronik_schema::Format;
 use maud::{Markup, html};
 
 use super::{changes, no_registry_page};
-use crate::parts::{command, quoted};
+use crate::parts::{command, quoted, with_code};
 use crate::registry::Registry;
 use crate::visit::{Answer, Visit, link};
 use crate::{page, response};
@@ -78,9 +78,10 @@ pub(crate) fn submit(visit: &Visit) -> Result<Answer> {
     let (status, notice) = match check(visit, &registry, &draft) {
         Ok(Checked::Registered(page)) => return Ok(Answer::Redirect(page)),
         Ok(Checked::Judged(verdict)) => (StatusCode::OK, notice(&verdict)),
-        Err(error) => {
-            (page::status_of(&error), html! { p.bad.lines role="alert" { (format_error(&error)) } })
-        }
+        Err(error) => (
+            page::status_of(&error),
+            html! { p.bad.lines role="alert" { (with_code(&format_error(&error))) } },
+        ),
     };
     let differences = html! { @if let Some(latest) = latest(&registry, visit.field("subject")) {
         h3 { "Differences from version " (latest.version) }

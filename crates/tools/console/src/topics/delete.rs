@@ -5,7 +5,7 @@ use chronik_admin::schedule::Schedule;
 use chronik_admin::table::Table;
 use maud::html;
 
-use super::show::{find, offsets, sizes};
+use super::show::{find, offsets, sizes, uncounted};
 use crate::page;
 use crate::parts::{bytes, command, confirm_by_name, confirmed_name, count, counted, quoted, with_code};
 use crate::visit::{Answer, Visit, link};
@@ -15,7 +15,8 @@ pub(crate) fn ask(visit: &Visit) -> Result<Answer> {
     let name = visit.field("name");
     let mut client = visit.client();
     let topic = find(&mut client, name)?;
-    let records: i64 = offsets(&mut client, &topic).values().map(|(first, end)| end - first).sum();
+    let offsets = offsets(&mut client, &topic);
+    let records: i64 = offsets.values().map(|(first, end)| end - first).sum();
     let size: i64 = sizes(&mut client, &topic).values().sum();
     let body = html! {
         section.narrow.card {
@@ -26,6 +27,7 @@ pub(crate) fn ask(visit: &Visit) -> Result<Answer> {
                 " Only for as long as " code { "chronik topic list --deleted" } " shows it can " code { "chronik topic undelete" }
                 " bring its records and settings back."
             }
+            (uncounted(&topic, &offsets))
             @for warning in Schedule::concerning(&client, &[name]).iter().filter_map(|one| one.deletion_warning(&[name])) {
                 p.bad { (with_code(&warning)) "." }
             }

@@ -8,7 +8,7 @@ use chronik_admin::table::Table;
 use chronik_types::Offset;
 use maud::html;
 
-use super::show::{find, offsets};
+use super::show::{find, offsets, uncounted};
 use crate::page;
 use crate::parts::{confirm_by_name, confirmed_name, count, counted, with_code};
 use crate::visit::{Answer, Visit, link};
@@ -38,6 +38,7 @@ pub(crate) fn ask(visit: &Visit) -> Result<Answer> {
                     "This deletes about " strong { (count(records)) " records" } " in " (counted(topic.partitions.len(), "partition"))
                     ", and those that are written until you confirm. This cannot be undone."
                 }
+                (uncounted(&topic, &offsets))
                 p { "The topic and its settings stay, and offsets continue from the end. Consumers that lag continue according to their auto.offset.reset." }
                 @for warning in Table::concerning(&client, &[name]).iter().filter_map(|one| one.trim_warning(doomed())) {
                     p.bad { "Warning: " (with_code(&warning)) "." }

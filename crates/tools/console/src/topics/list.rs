@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use chronik_admin::mirror::{self, MirroredTopic};
 use chronik_admin::schedule::TARGET_KEY;
-use chronik_admin::sizes::{of_partitions, records};
+use chronik_admin::sizes::{self, records};
 use chronik_admin::table::MODE_KEY;
 use chronik_admin::view::{self, Cell};
 use chronik_admin::{Client, Topic};
@@ -32,11 +32,11 @@ pub(crate) fn list(visit: &Visit) -> Result<Answer> {
     let internal = topics.iter().filter(|topic| topic.is_internal).count();
     // The figures of the topics on other pages are needed only to sort by them.
     let sizes = if visit.field("sort").ends_with("size") {
-        OnceCell::from(of_partitions(&mut client, &topics))
+        OnceCell::from(sizes::sizes(&mut client, &topics))
     } else {
         OnceCell::new()
     };
-    let size = |topic: &Topic| Some(sizes.get()?.get(&topic.name)?.values().sum::<u64>() as i64);
+    let size = |topic: &Topic| Some(*sizes.get()?.get(&topic.name)? as i64);
     let counts = OnceCell::new();
     if visit.field("sort").ends_with("records") {
         counts.get_or_init(|| records(&mut client, &topics));
@@ -62,7 +62,7 @@ pub(crate) fn list(visit: &Visit) -> Result<Answer> {
         })
         .page("topic");
     let shown: Vec<Topic> = table.shown.iter().map(|at| topics[*at].clone()).collect();
-    sizes.get_or_init(|| of_partitions(&mut client, &shown));
+    sizes.get_or_init(|| sizes::sizes(&mut client, &shown));
     counts.get_or_init(|| records(&mut client, &shown));
     mirrored.get_or_init(|| mirror::filled(&mut client, &shown));
     features.get_or_init(|| feature_marks(&mut client, &shown));

@@ -10,7 +10,7 @@ use chronik_admin::{Client, Error, Owner, Partition, Topic};
 use maud::{Markup, html};
 
 use super::{header, tiering, traffic};
-use crate::parts::{State, badge, command, live, quoted};
+use crate::parts::{State, badge, command, counted, live, quoted};
 use crate::table::Table;
 use crate::trends::rate;
 use crate::visit::{Answer, Visit, link};
@@ -33,6 +33,14 @@ pub(crate) fn sizes(client: &mut Client, topic: &Topic) -> BTreeMap<i32, i64> {
 /// Returns the start and end offset of each partition whose leader responds.
 pub(crate) fn offsets(client: &mut Client, topic: &Topic) -> BTreeMap<i32, (i64, i64)> {
     chronik_admin::sizes::offsets(client, std::slice::from_ref(topic)).into_values().flatten().collect()
+}
+
+/// Renders a warning if a count of records from these `offsets` leaves partitions out.
+pub(super) fn uncounted(topic: &Topic, offsets: &BTreeMap<i32, (i64, i64)>) -> Markup {
+    let missing = topic.partitions.len().saturating_sub(offsets.len());
+    html! { @if missing > 0 {
+        p.bad { "There may be many more: " (counted(missing, "partition")) " could not be counted." }
+    } }
 }
 
 /// `/topic` leads to the first tab.

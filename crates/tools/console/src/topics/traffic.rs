@@ -15,7 +15,7 @@ use chronik_types::Millis;
 use maud::{Markup, html};
 
 use crate::groups::{self, GroupLag, Lag};
-use crate::parts::{State, badge, count, unknown};
+use crate::parts::{State, badge, count, unknown, with_code};
 use crate::table::Table;
 use crate::trends::rate;
 use crate::visit::Visit;
@@ -123,6 +123,6 @@ pub(super) fn producers(visit: &Visit, client: &mut Client, topic: &Topic) -> Ma
 
 fn failed(heading: &str, error: &Error) -> Markup {
     html! { section { h2 { (heading) }
-        p.quiet { @if error.is_denied() { "You are not authorized to see them." } @else { "They are unknown at the moment: " (error) } }
+        p.quiet { @if error.is_denied() { "You are not authorized to see them." } @else { "They are unknown at the moment: " (with_code(&error.to_string())) } }
     } }
 }
