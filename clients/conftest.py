@@ -95,7 +95,8 @@ def pytest_sessionfinish(session, exitstatus):
 
 def pytest_runtest_setup(item):
     if item.get_closest_marker("root") and os.geteuid() != 0:
-        pytest.skip("needs root")
+        # The gate would count a skipped test as passed.
+        (pytest.fail if options.gate else pytest.skip)("needs root")
 
 
 @pytest.hookimpl(wrapper=True)

@@ -29,7 +29,7 @@ jobs:
           persist-credentials: false
       - uses: ./.github/actions/tools
       - name: Search
-        run: cargo xtask search --full --minutes 150 --only ${{ matrix.step }}
+        run: cargo xtask search --full --only ${{ matrix.step }}
       - name: Keep the inputs that the fuzzers have found
         if: failure() && matrix.step == 'fuzz'
         uses: actions/upload-artifact@330a01c490aca151604b8cf639adc76d48f6c5d4 # v5.0.0

@@ -18,7 +18,7 @@ from harness.options import shortened, sized
 
 pytestmark = pytest.mark.search
 SHORT_FORM = ("Kill", "PowerOfAll", "PauseShort", "FullDisk", "CutOff")
-SECONDS = float(os.environ.get("CHRONIK_CHAOS_SECONDS", sized(0, shortened(3600, 120))))
+SECONDS = float(os.environ.get("CHRONIK_CHAOS_SECONDS", sized(0, shortened(3600, 0))))
 
 
 @pytest.fixture(scope="module")
@@ -27,7 +27,7 @@ def chaos(module_servers):
     if SECONDS:
         made.play_random(chosen.split(",") if chosen else [*FAULTS, "Kill", "FlippedBit"], SECONDS)
     else:
-        for name in chosen.split(",") if chosen else SHORT_FORM:
+        for name in chosen.split(",") if chosen else sized(SHORT_FORM, FAULTS):
             made.play([FAULTS[name]])
     return made.finish()
 

@@ -273,6 +273,7 @@ def test_a_lost_quorum_is_recovered_in_the_pods(release):
 
 
 @pytest.mark.long
+@pytest.mark.timed
 def test_a_cluster_on_a_platform_grows_its_volumes_and_is_uninstalled(release, kubelet, load):
     release.plane.call("POST", "/apis/storage.k8s.io/v1/storageclasses", {
         "metadata": {"name": "growing"}, "provisioner": "stand-in", "allowVolumeExpansion": True})

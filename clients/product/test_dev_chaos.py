@@ -62,6 +62,7 @@ def test_fixed_shop_passes_with_chaos(servers):
 
 
 @pytest.mark.long
+@pytest.mark.timed
 def test_ten_seeds(servers):
     def run(case):
         shop, seed = case

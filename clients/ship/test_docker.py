@@ -43,6 +43,7 @@ def get(url):
 
 
 @pytest.mark.usefixtures("compose")
+@pytest.mark.timed
 def test_compose_cluster_follows_the_runbook_and_serves_its_console_and_registry(docker):
     for name in NAMES.values():
         proc.wait_until(f"{name} has joined", lambda: FORMED in docker("logs", name))

@@ -89,6 +89,7 @@ def test_one_node_runs_on_the_image_alone(servers, image, url):
     assert not re.search(" ERROR |panicked at", container.output())
 
 
+@pytest.mark.timed
 def test_three_nodes_follow_the_runbook_serve_clients_and_restart(servers, image, services):
     def kcat(bootstrap, *args, host=CLIENT, **process):
         command = ["ip", "netns", "exec", network.namespace(host), install.kcat(), "-b", bootstrap, "-m", 60, *args]

@@ -32,8 +32,8 @@ pub const SEEDS: [(&str, usize, usize); 10] = [
 
 #[derive(clap::Args)]
 pub struct Options {
-    /// How long the fresh seeds and the fuzz targets run together, without the time of the builds
-    #[arg(long, default_value_t = 60)]
+    /// How long the fresh seeds and the fuzz targets run together, without the time of the builds; 150 with --full
+    #[arg(long, default_value_t = 60, default_value_if("full", "true", "150"))]
     minutes: usize,
     /// Also run thousands of fixed seeds, all planted faults, more cases of the property tests, and real clients under
     /// faults at full length; this adds many hours
