@@ -171,7 +171,7 @@ def test_table_without_a_committer_is_listed(servers):
     run(f"topic create waiting {APPEND}")
     assert re.search(r"waiting +waiting +append +no committer", run("table list"))
     assert_contains(run("doctor", expect="failure"), "waiting: no broker writes the table")
-    for page in "tables", "table?name=waiting", "topic?name=waiting":
+    for page in "tables", "table?name=waiting", "topic/table?topic=waiting":
         assert_contains(get(f"{broker.console}/{page}"), "no committer")
 
 

@@ -58,7 +58,7 @@ def test_helm_reads_the_chart(release):
 
 def test_packages_carry_the_pages_that_they_name(release, unpacked, tmp_path):
     proc.run(["dpkg-deb", "--extract", release("*.deb"), tmp_path])
-    proc.run(["tar", "--extract", "--file", release("chronik-*.tgz")], cwd=tmp_path)
+    proc.run(["tar", "--extract", "--file", release("chronik-[0-9]*.tgz")], cwd=tmp_path)
     unit = (tmp_path / "usr/lib/systemd/system/chronik.service").read_text()
     assert (tmp_path / re.search(r"Documentation=file:/(.*)", unit)[1]).exists()
     for top in (unpacked, tmp_path / "usr/share/doc/chronik", tmp_path / "chronik"):
