@@ -124,7 +124,7 @@ pub(crate) struct Round {
 
 /// A violation that stays one, whatever a second look would find.
 #[derive(Debug)]
-struct Final(anyhow::Error);
+pub(crate) struct Final(anyhow::Error);
 
 impl fmt::Display for Final {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -9,7 +9,7 @@ use super::records::Log;
 use crate::draw::DEAD_LETTERS;
 use crate::excuses::{Excuse, OFFSETS, SHARE_STATE};
 use crate::ledger::{Ending, Feature, Job, Sent};
-use crate::operator::{BOUND, Operator};
+use crate::operator::{BOUND, Final, Operator};
 use crate::settings::Level;
 
 /// The default of `share.delivery.count.limit`, and its lowest value.
@@ -35,10 +35,7 @@ impl Operator {
             let (_, mut logs) = self.read(&job.topic)?;
             // The wait for the queue may end its pauses, which excuses all of this round.
             self.check_pauses(job)?;
-            // Each attempt ends the pauses, so an ordered queue with a long backlog needs many of them.
-            let often =
-                |operator: &mut Operator| operator.within(BOUND / 12, |it| it.check_finished(job, &logs));
-            self.within(BOUND * 11 / 12, often)?;
+            self.wait_until_finished(job, &logs)?;
             // The cleaner or retention may have removed a record before the queue got to it.
             retain_common(&mut logs, &self.read(&job.topic)?.1);
             self.check_pauses(job)?;
@@ -67,6 +64,28 @@ impl Operator {
             || self.excuses.covers(Excuse::Rewind, &job.group, round)
             || self.excuses.covers(Excuse::Lose, &job.topic, round)
             || [SHARE_STATE, OFFSETS].iter().any(|topic| self.excuses.may_have_lost(topic, round))
+    }
+
+    /// Waits for [`BOUND`], and once more if the queue has advanced shortly before that ended. A slow worker holds up an
+    /// ordered queue for seconds at a time, so a long backlog can need more.
+    fn wait_until_finished(&mut self, job: &Job, logs: &[Log]) -> Result<()> {
+        let mut position = String::new();
+        let advanced = std::cell::Cell::new(self.now());
+        // Each attempt ends the pauses, so an ordered queue with a long backlog needs many of them.
+        let mut often = |operator: &mut Operator| {
+            let outcome = operator.within(BOUND / 12, |it| it.check_finished(job, logs));
+            outcome.inspect_err(|error| {
+                if std::mem::replace(&mut position, error.to_string()) != position {
+                    advanced.set(operator.now());
+                }
+            })
+        };
+        match self.within(BOUND * 11 / 12, &mut often) {
+            Err(error) if !error.is::<Final>() && self.now() < advanced.get() + BOUND / 3 => {
+                self.within(BOUND * 11 / 12, often)
+            }
+            outcome => outcome,
+        }
     }
 
     fn check_finished(&mut self, job: &Job, logs: &[Log]) -> Result<()> {
