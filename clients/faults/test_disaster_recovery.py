@@ -132,7 +132,9 @@ def test_two_of_three_controllers_are_lost(servers, dynamic):
 
 
 def test_all_controllers_are_lost_and_one_broker(servers):
-    site = Site(servers, controllers=(9,)).start()
+    authorizer = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+                  "allow.everyone.if.no.acl.found": "true"}
+    site = Site(servers, authorizer, controllers=(9,)).start()
     site.create("orders")
     site.nodes[9].kill()
     shutil.rmtree(site.nodes[9].data)
@@ -152,6 +154,8 @@ def test_all_controllers_are_lost_and_one_broker(servers):
     site.run("chronik topic alter orders --set retention.ms=1 --yes")
     assert_contains(site.follow("--confirm", expect="failure"), "Retention may then delete about 40 records")
     site.check()
+    site.run("chronik acl add alice all topic:orders")
+    proc.eventually(lambda: assert_contains(site.follow("--confirm", expect="failure"), "ACLs hide"))
 
 
 @pytest.mark.long

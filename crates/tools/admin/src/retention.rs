@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use chronik_config::{Layers, TopicConfig};
+use chronik_types::ErrorCode;
 
 use crate::text::{counted, joined, named, size};
 use crate::{At, Changes, Client, Error, Owner, Setting, Source, Topic, by_topic, sizes, tier};
@@ -129,8 +130,13 @@ impl Loss {
             }
         }
         loss.add_all(client, limited);
-        if !client.retry(crate::facts::brokers)?.is_all_allowed {
-            loss.unknown.push("any topics that you may not describe".to_owned());
+        // A client cannot tell whether it has seen every topic, even with all rights on the cluster.
+        let has_acls = match client.acls() {
+            Err(Error::Refused { code: ErrorCode::SecurityDisabled, .. }) => false,
+            acls => !acls?.is_empty(),
+        };
+        if has_acls {
+            loss.unknown.push("any topics that ACLs hide from you (a super user sees all)".to_owned());
         }
         let sentences = [
             (&loss.overdue, format!("Retention may then delete about {} of", loss.expiring)),
