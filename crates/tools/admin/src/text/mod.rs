@@ -11,12 +11,12 @@ pub use chronik_types::size_text as size;
 /// `segment.bytes=64MiB`), and is returned as the plain number that brokers take.
 ///
 /// # Errors
-/// The text has no `=`, or no key before it.
+/// The text has no `=` or no key before it, or its unit is unknown.
 pub fn setting(text: &str) -> Result<(String, String), String> {
     let pair =
         text.split_once('=').map(|(key, value)| (key.trim(), value)).filter(|(key, _)| !key.is_empty());
     let (key, value) = pair.ok_or("write it as key=value, such as cleanup.policy=compact")?;
-    Ok((key.to_owned(), without_unit(key, value)))
+    Ok((key.to_owned(), without_unit(key, value)?))
 }
 
 /// What the value of a setting counts.
@@ -38,12 +38,22 @@ impl Unit {
 }
 
 /// Turns a duration or a size into the plain number that brokers take for `key`. Other values stay as they are.
-pub fn without_unit(key: &str, value: &str) -> String {
-    let plain = Unit::of(key).filter(|_| !is_number(value.trim())).and_then(|unit| match unit {
-        Unit::Milliseconds => time::duration(value).ok().map(|duration| duration.as_millis().to_string()),
-        Unit::Bytes => byte_count(value).ok().map(|bytes| bytes.to_string()),
-    });
-    plain.unwrap_or_else(|| value.to_owned())
+///
+/// # Errors
+/// The value begins with a digit, but is neither a number nor a duration or a size.
+pub fn without_unit(key: &str, value: &str) -> Result<String, String> {
+    let text = value.trim();
+    let plain = match Unit::of(key).filter(|_| text.parse::<f64>().is_err()) {
+        Some(Unit::Milliseconds) => time::duration(text).map(|duration| duration.as_millis().to_string()),
+        Some(Unit::Bytes) => byte_count(text).map(|bytes| bytes.to_string()),
+        None => return Ok(value.to_owned()),
+    };
+    match plain {
+        Err(advice) if text.starts_with(|first: char| first.is_ascii_digit()) => {
+            Err(format!("{key} cannot be {text}: {advice}"))
+        }
+        plain => Ok(plain.unwrap_or_else(|_| value.to_owned())),
+    }
 }
 
 /// Writes a setting's number in the largest unit that divides it, such as `7d` or `64MiB`. Returns `None` if there is
@@ -62,7 +72,7 @@ pub fn with_unit(key: &str, value: &str) -> Option<String> {
     };
     let number = value.parse::<u64>().ok().filter(|number| *number > 0)?;
     let (name, each) = units.iter().find(|(_, each)| number.is_multiple_of(*each))?;
-    Some(format!("{}{name}", number / each)).filter(|text| without_unit(key, text) == value)
+    Some(format!("{}{name}", number / each)).filter(|text| without_unit(key, text).as_deref() == Ok(value))
 }
 
 /// Parses a size: a number of bytes, or a number with a decimal unit (`kB`, `MB`, `GB`, `TB`) or a binary one (`KiB`,
@@ -169,12 +179,17 @@ mod tests {
             ("retention.ms=30", "30"),
             ("retention.ms=-1", "-1"),
             ("retention.ms=soon", "soon"),
-            ("retention.ms=604,800s", "604,800s"),
             ("retention.bytes=1GB", "1000000000"),
             ("retention.bytes=-1", "-1"),
+            ("log.cleaner.io.max.bytes.per.second=1.5E7", "1.5E7"),
             ("ssl.key.password=7d", "7d"),
         ] {
             assert_eq!(setting(text).unwrap().1, value, "{text}");
+        }
+        for (text, example) in
+            [("retention.ms=7D", "7d"), ("retention.ms=604,800s", "30s"), ("retention.bytes=10G", "2GiB")]
+        {
+            assert!(setting(text).unwrap_err().contains(example), "{text}");
         }
     }
 

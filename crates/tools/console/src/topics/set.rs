@@ -55,6 +55,7 @@ pub(crate) fn set(visit: &Visit) -> Result<Answer> {
     let name = visit.field("name");
     let key = visit.field("key");
     let value = visit.field("unset").is_empty().then(|| without_unit(key, visit.field("value")));
+    let value = value.transpose().map_err(anyhow::Error::msg)?;
     let mut client = visit.client();
     let owner = Owner::Topic(name.to_owned());
     let changes = vec![(key.to_owned(), value)];
