@@ -154,6 +154,8 @@ def test_all_controllers_are_lost_and_one_broker(servers):
     site.run("chronik topic alter orders --set retention.ms=1 --yes")
     assert_contains(site.follow("--confirm", expect="failure"), "Retention may then delete about 40 records")
     site.check()
+    site.run("chronik topic alter orders --set cleanup.policy=compact --yes")
+    proc.eventually(lambda: assert_contains(site.follow("--confirm", expect="failure"), "of each key in orders"))
     site.run("chronik acl add alice all topic:orders")
     proc.eventually(lambda: assert_contains(site.follow("--confirm", expect="failure"), "ACLs hide"))
 

@@ -109,7 +109,7 @@ impl Loss {
         Ok(loss)
     }
 
-    /// Says what the present retention would delete at once when it resumes after a pause, if anything.
+    /// Says what retention and compaction would delete at once when they resume after a pause, if anything.
     ///
     /// # Errors
     /// The cluster does not answer.
@@ -124,10 +124,9 @@ impl Loss {
                 continue;
             };
             let config = TopicConfig::resolve(&values, &Layers::none());
-            let limits = Stricter { ms: config.retention_ms, bytes: config.retention_bytes, compacts: false };
-            if config.cleanup_delete {
-                limited.entry(limits).or_default().push(*name);
-            }
+            let [ms, bytes] = [config.retention_ms, config.retention_bytes]
+                .map(|limit| limit.filter(|_| config.cleanup_delete));
+            limited.entry(Stricter { ms, bytes, compacts: config.cleanup_compact }).or_default().push(*name);
         }
         loss.add_all(client, limited);
         // A client cannot tell whether it has seen every topic, even with all rights on the cluster.
@@ -140,6 +139,7 @@ impl Loss {
         }
         let sentences = [
             (&loss.overdue, format!("Retention may then delete about {} of", loss.expiring)),
+            (&loss.compacted, "Compaction then keeps only the last record of each key in".to_owned()),
             (&loss.unknown, "It could not be measured what retention deletes of".to_owned()),
         ];
         let sentences = sentences.iter().filter(|(topics, _)| !topics.is_empty());

@@ -24,7 +24,7 @@ pub struct Arguments {
     /// Accept the recovered metadata, and resume retention, compaction, tiering and balancing
     #[arg(long, conflicts_with = "without")]
     confirm: bool,
-    /// Do not ask about the records that retention then deletes, nor about the remote segments of unknown partitions
+    /// Do not ask about the records that retention and compaction then delete, nor about the remote segments of unknown partitions
     #[arg(long, requires = "confirm")]
     yes: bool,
     #[command(flatten)]
@@ -68,7 +68,7 @@ fn ask_about_losses(client: &mut Client) -> Result<()> {
     }
     match Loss::of_resuming(client).context("measure what retention deletes, which --yes skips")? {
         Some(loss) => confirm(&format!(
-            "{loss} If a retention was raised after the copy was made, raise it again first."
+            "{loss} If retention or cleanup.policy was changed after the copy was made, change it again first."
         )),
         None => Ok(()),
     }
