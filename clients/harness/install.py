@@ -363,6 +363,12 @@ def browser():
     return pip("playwright", PLAYWRIGHT)
 
 
+def packaging():
+    """Installs what `cargo xtask release` needs, and returns the path of BusyBox."""
+    apt("mvn", "maven")
+    return apt("busybox", "busybox-static")
+
+
 def kcat():
     return apt("kcat", "kcat")
 
@@ -607,5 +613,5 @@ STEPS = {
     "franz-go": franz_go, "franz-go-tests": franz_go_tests, "kafkajs": kafkajs, "kerberos": kerberos,
     "seaweedfs": seaweedfs, "azurite": azurite, "openid-provider": lambda: _npm("oidc"),
     "table-readers": table_readers, "dataframes": dataframes, "clickhouse": clickhouse, "spark": spark,
-    "spark-jars": lambda: jars("spark"), "rest-catalog": lambda: jars("rest-catalog"),
+    "spark-jars": lambda: jars("spark"), "rest-catalog": lambda: jars("rest-catalog"), "packaging": packaging,
 }

@@ -24,8 +24,7 @@ def release(tmp_path_factory):
     if given := os.environ.get("CHRONIK_RELEASE"):
         folder = pathlib.Path(given).resolve()
     else:
-        install.apt("busybox", "busybox-static")
-        install.apt("mvn", "maven")
+        install.packaging()
         folder = tmp_path_factory.mktemp("release")
         install.xtask("release", "--out", folder, *sized(["--uncompressed"], []), is_shipped=options.long)
     return find

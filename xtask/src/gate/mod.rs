@@ -167,6 +167,7 @@ impl Run<'_> {
     fn attempt(&self, unit: &Step, niceness: u8) -> Result<bool> {
         let mut commit = self.tested(unit);
         if unit.name == PACKAGE {
+            Step::new("tools", "clients/run --prepare packaging").run(self.repo.root())?;
             // The fixtures expect one file of each kind.
             let _ = fs::remove_dir_all(self.folder.join("release"));
         }
