@@ -15,6 +15,14 @@ pub struct Step {
     pub environment: Vec<(String, String)>,
 }
 
+/// A step's claim on the processors.
+#[derive(Clone, Copy)]
+pub enum Priority {
+    Normal,
+    /// It gets only the time that others leave.
+    Lowest,
+}
+
 impl Step {
     /// Creates a step by splitting `line` at white space. Quoting is not supported.
     pub fn new(name: &'static str, line: &str) -> Self {
@@ -40,9 +48,15 @@ impl Step {
         self
     }
 
-    /// Returns this step as the argument of a command such as `nice`.
-    pub fn under(&self, wrapper: &str) -> Self {
-        let mut outer = Step::new(self.name, wrapper).argument(&self.program);
+    /// Returns this step at a priority. It ends when the calling thread does, also if this process is killed.
+    pub fn at(&self, priority: Priority) -> Self {
+        let outer = match priority {
+            Priority::Normal => Step::new(self.name, "setpriv --pdeathsig TERM"),
+            // With autogroups, Linux first divides the time among sessions, and each suite has its own (sched(7)).
+            Priority::Lowest => Step::new(self.name, "setpriv --pdeathsig TERM setsid nice -n 19 sh -c")
+                .argument(r#"{ echo 19 >/proc/self/autogroup; } 2>/dev/null; exec "$0" "$@""#),
+        };
+        let mut outer = outer.argument(&self.program);
         outer.arguments.extend_from_slice(&self.arguments);
         Step { environment: self.environment.clone(), ..outer }
     }
@@ -92,7 +106,7 @@ impl Step {
     /// Runs the step at the lowest priority, beside others. Its output is shown only if it fails.
     pub fn run_aside(&self, root: &Path) -> Result<Duration> {
         let start = Instant::now();
-        let output = self.under("nice -n 19").command(root).output().context("run nice")?;
+        let output = self.at(Priority::Lowest).command(root).output().context("run setpriv")?;
         if !output.status.success() {
             let [out, err] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
             bail!("{out}{err}\n{} failed ({}); repeat it with: {}", self.name, output.status, self.line());

@@ -3,7 +3,7 @@
 //! A step has one or more *units*, such as the seeds of a scenario or one client suite. Each unit's output goes to a
 //! file, and its outcome to [the record](record), so a later run on the same commit goes on where this one stopped.
 //!
-//! The release is built first, and all suites test its binary. They run [side by side](load), and the other builds and
+//! The release is built first, and all suites test its binary. They run [side by side](load), and
 //! the seeds beside them at the lowest priority. The tests that assert tight times follow, one suite at a time.
 
 mod load;
@@ -23,7 +23,7 @@ use crate::image::archive::sha256;
 use crate::image::build::{self, output};
 use crate::repo::Repo;
 use crate::search::SEEDS;
-use crate::step::{Selection, Step};
+use crate::step::{Priority, Selection, Step};
 
 #[derive(clap::Args)]
 pub struct Options {
@@ -43,18 +43,18 @@ pub struct Options {
 /// Names the binary that the suites test. If the user sets it, no release is built for them.
 const BINARY: &str = "CHRONIK_BIN";
 const PACKAGE: &str = "package";
-/// This step replaces the development build, which some suites use, so it does not run beside them.
-const PORTABLE: &str = "portable";
+/// These steps hold cargo's lock, which some suites need, so they run before those.
+const BUILDS: [&str; 4] = [PACKAGE, "portable", "scale", "macos"];
 const SHARED: &str = "shared";
 const TIMED: &str = "timed";
 
 /// Returns all units. Those of one step have its name, and follow each other.
 fn units(root: &Path, folder: &Path) -> Result<Vec<Step>> {
-    let [release, binary] =
-        ["release", "chronik"].map(|name| folder.join(name).to_string_lossy().into_owned());
+    let [release, binary, xtask] =
+        ["release", "chronik", "xtask"].map(|name| folder.join(name).to_string_lossy().into_owned());
     let mut units = vec![
         Step::new(PACKAGE, "cargo xtask release --out").argument(&release),
-        Step::new(PORTABLE, "cargo test --workspace --features portable"),
+        Step::new("portable", "cargo test --workspace --features portable"),
         Step::new("scale", &format!("{OPTIMIZED_TESTS} work_follows")).env("SCALE_PARTITIONS", "50000"),
         Step::new("macos", "cargo xtask check-macos --workspace"),
         Step::new(
@@ -75,6 +75,7 @@ fn units(root: &Path, folder: &Path) -> Result<Vec<Step>> {
             output(&mut Step::new(part, "clients/run all --suites").argument(&option).command(root))?;
         for suite in listed.split_whitespace() {
             let mut unit = Step::new(part, "clients/run").argument(suite).argument(&option);
+            unit = unit.env("CHRONIK_XTASK", &xtask);
             if std::env::var_os(BINARY).is_none() {
                 unit = unit.env(BINARY, &binary).env("CHRONIK_RELEASE", &release);
             }
@@ -100,6 +101,8 @@ pub fn run(options: &Options) -> Result<()> {
         units.insert(0, package);
     }
     fs::create_dir_all(&folder).with_context(|| format!("create {}", folder.display()))?;
+    // With this copy, a suite that makes an image does not wait for another one's cargo.
+    fs::copy(std::env::current_exe()?, folder.join("xtask")).context("copy this program")?;
     let run = Run {
         repo: &repo,
         commit: checkout(&repo)?,
@@ -113,16 +116,17 @@ pub fn run(options: &Options) -> Result<()> {
         open.extend(run.outcome(unit)?.is_none_or(|outcome| !outcome.passed).then_some(unit));
     }
     let named = |name| open.iter().copied().filter(move |unit| unit.name == name);
-    named(PACKAGE).chain(named(PORTABLE)).try_for_each(|unit| run.begin(unit, 0))?;
+    BUILDS.into_iter().flat_map(named).try_for_each(|unit| run.begin(unit, Priority::Normal))?;
     std::thread::scope(|scope| {
-        let mut others = open.iter().filter(|unit| ![PACKAGE, PORTABLE, SHARED, TIMED].contains(&unit.name));
+        let mut others = open.iter().filter(|unit| !BUILDS.contains(&unit.name) && !unit.is_suite());
         let run = &run;
-        let aside = scope.spawn(move || others.try_for_each(|unit| run.begin(unit, 19)));
-        let suites =
-            load::side_by_side(named(SHARED).take_while(|_| !run.is_over()), &|unit| run.begin(unit, 0));
+        let aside = scope.spawn(move || others.try_for_each(|unit| run.begin(unit, Priority::Lowest)));
+        let suites = load::side_by_side(named(SHARED).take_while(|_| !run.is_over()), &|unit| {
+            run.begin(unit, Priority::Normal)
+        });
         suites.and(aside.join().expect("running units does not panic"))
     })?;
-    named(TIMED).try_for_each(|unit| run.begin(unit, 0))?;
+    named(TIMED).try_for_each(|unit| run.begin(unit, Priority::Normal))?;
     run.report(&units)
 }
 
@@ -147,9 +151,9 @@ impl Run<'_> {
     }
 
     /// Runs a unit unless the run is over. Without a release the suites would test an earlier commit's binary.
-    fn begin(&self, unit: &Step, niceness: u8) -> Result<()> {
+    fn begin(&self, unit: &Step, priority: Priority) -> Result<()> {
         if !self.is_over()
-            && !self.attempt(unit, niceness)?
+            && !self.attempt(unit, priority)?
             && (unit.name == PACKAGE || !self.options.keep_going)
         {
             self.is_stopped.store(true, Ordering::Relaxed);
@@ -164,7 +168,7 @@ impl Run<'_> {
     }
 
     /// Runs a unit, records its outcome, and returns whether it has passed.
-    fn attempt(&self, unit: &Step, niceness: u8) -> Result<bool> {
+    fn attempt(&self, unit: &Step, priority: Priority) -> Result<bool> {
         let mut commit = self.tested(unit);
         if unit.name == PACKAGE {
             Step::new("tools", "clients/run --prepare packaging").run(self.repo.root())?;
@@ -175,9 +179,7 @@ impl Run<'_> {
         fs::write(self.log(unit), unit.line() + "\n")?;
         let log = File::options().append(true).open(self.log(unit))?;
         let began = Instant::now();
-        // The unit must end when this process is killed, or it would run beside its own repetition.
-        let mut command =
-            unit.under(&format!("setpriv --pdeathsig TERM nice -n {niceness}")).command(self.repo.root());
+        let mut command = unit.at(priority).command(self.repo.root());
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         let passed = command.status().context("run setpriv")?.success();
         let seconds = began.elapsed().as_secs();
