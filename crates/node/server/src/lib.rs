@@ -157,6 +157,8 @@ async fn start(
     let network = &now.network;
     validate::at_start(&file)?;
     let listeners = Listeners::new(bind_all(&mut config, &now, &mut held)?);
+    let listen = |kind| listeners.of(kind).iter().try_for_each(|bound| bound.listen(&now.network));
+    listen(Listener::Controller)?;
     let registry = registry_listener::endpoint(&config, &now)?;
     let registry = registry.map(|endpoint| listener::bind_registry(endpoint, &now, &mut held)).transpose()?;
     let page = match &config.http_listener {
@@ -226,6 +228,8 @@ async fn start(
         node.tasks().spawn(serving);
     }
     node.join().await?;
+    // Health checks take an open port for a broker that serves, and a client that is refused tries another at once.
+    listen(Listener::Broker)?;
     let acceptor = Acceptor::new(Arc::clone(&node), network, descriptors.clients, interceptor);
     BrokerListeners::start(Arc::clone(&node), Arc::clone(&acceptor), listeners).await;
     if let Some(bound) = registry {

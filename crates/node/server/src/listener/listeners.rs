@@ -132,7 +132,10 @@ impl BrokerListeners {
             let open = || {
                 let bind =
                     || listener::bind(&mut endpoint.clone(), Listener::Broker, config, &mut Held::new());
-                tokio::task::block_in_place(bind).inspect(|bound| self.all.0.lock().push(Arc::clone(bound)))
+                let bound = tokio::task::block_in_place(bind)?;
+                bound.listen(&config.network)?;
+                self.all.0.lock().push(Arc::clone(&bound));
+                anyhow::Ok(bound)
             };
             match known.map_or_else(open, Ok) {
                 Ok(bound) => {

@@ -51,7 +51,7 @@ use intercept::{Intercepted, Interceptor};
 use new_connections::{NewConnection, NewConnections};
 use registry_listener::Stream;
 
-/// A bound listening socket, and the connections accepted on it.
+/// A bound socket, and the connections accepted on it.
 pub(crate) struct BoundListener {
     /// The endpoint as configured, whose port may be 0.
     pub configured: Endpoint,
@@ -59,6 +59,8 @@ pub(crate) struct BoundListener {
     kind: Listener,
     /// Whether this is the registry's port, which only borrows the name and security of its endpoint.
     is_http: bool,
+    /// The socket before [`BoundListener::listen`].
+    socket: Mutex<Option<Socket>>,
     /// Moved into the accept task, so that the socket closes when that task ends.
     listener: Mutex<Option<TcpListener>>,
     guard: Guard,
@@ -77,6 +79,18 @@ impl BoundListener {
         &self.endpoint
     }
 
+    /// Lets the system queue connections, which it has refused so far.
+    ///
+    /// # Errors
+    /// Another process has begun to listen on the port since it was bound.
+    pub(crate) fn listen(&self, network: &NetworkConfig) -> anyhow::Result<()> {
+        let socket = self.socket.lock().take().expect("it begins to listen once");
+        let listener = listen_on(socket, network)
+            .map_err(|error| explained(error, &self.endpoint.to_string(), "listeners"))?;
+        *self.listener.lock() = Some(TcpListener::from_std(listener)?);
+        Ok(())
+    }
+
     /// Returns the key and trust stores that a new connection would use.
     pub(crate) fn stores(&self, now: &BrokerConfig) -> Option<Arc<Stores>> {
         self.guard.stores(now.security.listener(&self.endpoint.listener)?)
@@ -87,7 +101,7 @@ impl BoundListener {
 pub type Held = HashMap<u16, std::net::TcpListener>;
 
 /// Binds an endpoint, or takes its socket from `held`. Port 0 in `endpoint` is replaced with the port that the system
-/// chose.
+/// chose. It must [listen](BoundListener::listen) before it is served.
 pub(crate) fn bind(
     endpoint: &mut Endpoint,
     kind: Listener,
@@ -97,13 +111,14 @@ pub(crate) fn bind(
     bind_for("listeners", endpoint, kind, now, held).map(Arc::new)
 }
 
-/// Like [`bind`], for the port of the schema registry.
+/// Like [`bind`], for the port of the schema registry, which listens at once.
 pub(crate) fn bind_registry(
     mut endpoint: Endpoint,
     now: &BrokerConfig,
     held: &mut Held,
 ) -> anyhow::Result<Arc<BoundListener>> {
     let bound = bind_for("chronik.registry.listener", &mut endpoint, Listener::Broker, now, held)?;
+    bound.listen(&now.network)?;
     Ok(Arc::new(BoundListener { is_http: true, ..bound }))
 }
 
@@ -117,18 +132,27 @@ fn bind_for(
     let configured = endpoint.clone();
     let guard = Guard::new(endpoint, &now.security)
         .with_context(|| format!("listener {} ({})", endpoint.listener, endpoint.protocol.name()))?;
-    let listener = match held.remove(&endpoint.port) {
-        Some(listener) => TcpListener::from_std(listener)?,
+    let socket = match held.remove(&endpoint.port) {
+        Some(listener) => Socket::from(listener),
         None => {
             // Java listens on both families for 0.0.0.0 too, so Kafka's clients may be using either.
             let host = if key == "listeners" && &*endpoint.host == "0.0.0.0" { "" } else { &endpoint.host };
-            TcpListener::from_std(open(host, endpoint.port, &now.network, key)?)?
+            bind_host(host, endpoint.port, &now.network, key)?
         }
     };
-    endpoint.port = listener.local_addr()?.port();
+    endpoint.port = socket.local_addr()?.as_socket().expect("it is a TCP socket").port();
     let endpoint = endpoint.clone();
-    let listener = Mutex::new(Some(listener));
-    Ok(BoundListener { configured, endpoint, kind, is_http: false, listener, guard, open: AtomicU32::new(0) })
+    let (socket, listener) = (Mutex::new(Some(socket)), Mutex::new(None));
+    Ok(BoundListener {
+        configured,
+        endpoint,
+        kind,
+        is_http: false,
+        socket,
+        listener,
+        guard,
+        open: AtomicU32::new(0),
+    })
 }
 
 /// Reserves a port for a node that is about to start. Port 0 lets the system choose.
@@ -136,7 +160,7 @@ fn bind_for(
 /// # Errors
 /// The port cannot be bound.
 pub fn hold(address: Ipv4Addr, port: u16, network: &NetworkConfig) -> anyhow::Result<std::net::TcpListener> {
-    Ok(listen(SocketAddr::from((address, port)), network)?)
+    Ok(listen_on(bind_socket(SocketAddr::from((address, port)), network)?, network)?)
 }
 
 /// Listens on the host's first address, or with both IPv4 and IPv6 on all interfaces if the host is empty. There is no
@@ -148,17 +172,19 @@ pub(crate) fn open(
     network: &NetworkConfig,
     key: &str,
 ) -> anyhow::Result<std::net::TcpListener> {
+    listen_on(bind_host(host, port, network, key)?, network)
+        .map_err(|error| explained(error, &format!("{host}:{port}"), key))
+}
+
+fn bind_host(host: &str, port: u16, network: &NetworkConfig, key: &str) -> anyhow::Result<Socket> {
     let address = if host.is_empty() {
         SocketAddr::new(any_address(), port)
     } else {
         let addresses = names::look_up(host, port).with_context(|| format!("look up {host} ({key})"))?;
         addresses.first().copied().with_context(|| format!("{host} has no address ({key})"))?
     };
-    listen(address, network).map_err(|error| {
-        let advice = advice(&error);
-        anyhow::Error::new(error)
-            .context(format!("listen on {host}:{port} ({address}): {advice} with --set {key}=..."))
-    })
+    bind_socket(address, network)
+        .map_err(|error| explained(error, &format!("{host}:{port} ({address})"), key))
 }
 
 /// Returns the address that stands for all interfaces: the one of IPv6, which includes IPv4, if the machine has it.
@@ -171,19 +197,16 @@ fn any_address() -> IpAddr {
     }
 }
 
-fn advice(error: &io::Error) -> &'static str {
-    match error.kind() {
+fn explained(error: io::Error, address: &str, key: &str) -> anyhow::Error {
+    let advice = match error.kind() {
         ErrorKind::AddrInUse => {
             "is another broker running there? Stop it if this node replaces it, or choose another port"
         }
         ErrorKind::PermissionDenied => "this user may not use the port, choose 1024 or higher",
         ErrorKind::AddrNotAvailable => "this machine does not have the address, choose one that it has",
         _ => "choose another address",
-    }
-}
-
-fn listen(address: SocketAddr, network: &NetworkConfig) -> io::Result<std::net::TcpListener> {
-    listen_on(bind_socket(address, network)?, network)
+    };
+    anyhow::Error::new(error).context(format!("listen on {address}: {advice} with --set {key}=..."))
 }
 
 /// Binds a socket that refuses connections until [`listen_on`] is called.
@@ -321,7 +344,7 @@ impl Acceptor {
         waits: bool,
         tasks: Arc<Tasks>,
     ) {
-        let listener = bound.listener.lock().take().expect("a listener is served once");
+        let listener = bound.listener.lock().take().expect("it listens, and is served once");
         if let Some(http) = self.http.as_ref().filter(|_| bound.is_http) {
             tasks.spawn(Arc::clone(http).follow_takeover());
         }
