@@ -184,6 +184,9 @@ def test_mounted_file_is_read_with_the_precedence_of_its_image(compat, file, par
     (None, {"KAFKA_NODE_ID": 2}, "give node.id different values"),
     (None, {"KAFKA_LOG_RETENTION_MS": 1}, "rename it to KAFKA_CFG_LOG_RETENTION_MS"),
     (None, {"KAFKA_OFFSETS_RETENTION_MINUTES": 1}, "rename it to KAFKA_CFG_OFFSETS_RETENTION_MINUTES"),
+    (f"{BITNAMI}/meta.properties", {"KAFKA_CFG_PROCESS_ROLES": None, "KAFKA_PROCESS_ROLES": "broker,controller",
+                                    "KAFKA_LOG_RETENTION_MS": 1}, "rename it to KAFKA_CFG_LOG_RETENTION_MS"),
+    (None, {"KAFKA_CFG_LISTENER_NAME_PLAINTEXT_SASL_ENABLED_MECHANISMS": "SCRAM-SHA-512"}, "format --add-scram"),
     (None, {"KAFKA_NODE_ID_COMMAND": "echo 1"}, "as KAFKA_CFG_NODE_ID"),
     (None, {"KAFKA_CFG_CONTROLLER_QUORUM_VOTERS": "1@a:9093,2@b:9093"}, "KAFKA_KRAFT_CLUSTER_ID: "),
     ("/bitnami/kafka/config/kafka_jaas.conf",
@@ -192,14 +195,29 @@ def test_mounted_file_is_read_with_the_precedence_of_its_image(compat, file, par
 def test_what_would_change_its_meaning_stops_the_node(bitnami, file, env, advice):
     if file:
         bitnami.write(file, "version=0\n")
-    bitnami.env |= env
+    bitnami.env = {name: value for name, value in (bitnami.env | env).items() if value is not None}
     assert advice in bitnami.refusal()
 
 
-def test_variables_do_not_override_the_file_of_a_former_command(compat):
-    compat.write_settings("/server.properties", {"log.retention.ms": -1})
-    compat.env, compat.command = {"KAFKA_LOG_RETENTION_MS": 1}, ["chronik", "start", "--config", "/server.properties"]
-    assert "move it into the file as log.retention.ms" in compat.refusal()
+@pytest.mark.parametrize(("image", "file"), [("compat", "/own.properties"), ("plain", "/etc/kafka/server.properties")])
+def test_variables_do_not_override_the_file_of_a_former_command(request, image, file):
+    container = request.getfixturevalue(image)
+    container.write_settings(file, {"log.retention.ms": -1})
+    container.env, container.command = {"KAFKA_LOG_RETENTION_MS": 1}, ["/chronik", "start", "--config", file]
+    assert "move it into the file as log.retention.ms" in container.refusal()
+
+
+def test_format_takes_the_same_id_and_the_same_care_as_start(compat):
+    assert "5L6g3nShT-eMCtK--X86sw" in proc.run(compat.inside("chronik", "format"))
+    compat.env["KAFKA_LOG_DIRS"] = "/tmp/new"
+    assert f"KAFKA_LOG_DIRS: '{CONFLUENT}'" in proc.run(compat.inside("chronik", "format"), expect=1)
+
+
+def test_port_is_closed_until_the_node_serves(compat):
+    compat.env["KAFKA_CONTROLLER_QUORUM_VOTERS"] += f",2@localhost:{proc.free_ports(1)[0]}"
+    compat.servers.program("node", compat.inside(*compat.command)).wait_for_output("listening")
+    proc.run(compat.inside("nc", "-z", "localhost", compat.controller))
+    proc.run(compat.inside("nc", "-z", "localhost", compat.port), expect=1)
 
 
 def test_users_that_a_script_would_have_added_stop_the_node(compat):

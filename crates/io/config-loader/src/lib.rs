@@ -78,11 +78,15 @@ pub fn load(arguments: &Arguments) -> Result<Loaded> {
 /// # Errors
 /// As [`load`]; or the container runs as another user than the owner.
 pub fn load_as_owner(arguments: &Arguments) -> Result<Loaded> {
-    let loaded = load(arguments)?;
-    if let Some(container) = Container::detect(arguments, &jvm::environment())? {
-        container.become_owner(&loaded.node)?;
-    }
-    Ok(loaded)
+    load_prepared(arguments, |_, _| Ok(()))
+}
+
+/// Like [`load_as_owner`], for a node that is to be formatted. `needs_id` is false if the command has a cluster id.
+///
+/// # Errors
+/// As [`load_as_owner`]; or the node would be formatted beside data that is mounted in its container.
+pub fn load_for_format(arguments: &Arguments, needs_id: bool) -> Result<Loaded> {
+    load_prepared(arguments, |container, loaded| container.prepare_format(loaded, needs_id).map(drop))
 }
 
 /// Like [`load_as_owner`], for a node that starts.
@@ -90,9 +94,16 @@ pub fn load_as_owner(arguments: &Arguments) -> Result<Loaded> {
 /// # Errors
 /// As [`load_as_owner`]; or the node would start without data or settings that are mounted in its container.
 pub fn load_for_start(arguments: &Arguments) -> Result<Loaded> {
+    load_prepared(arguments, Container::prepare_start)
+}
+
+fn load_prepared(
+    arguments: &Arguments,
+    prepare: impl FnOnce(&Container, &mut Loaded) -> Result<()>,
+) -> Result<Loaded> {
     let mut loaded = load(arguments)?;
     if let Some(container) = Container::detect(arguments, &jvm::environment())? {
-        container.prepare_start(arguments, &mut loaded)?;
+        prepare(&container, &mut loaded)?;
         container.become_owner(&loaded.node)?;
     }
     Ok(loaded)

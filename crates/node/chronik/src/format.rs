@@ -71,7 +71,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
 fn format(arguments: &Arguments) -> Result<(FormatOutcome, MetadataVersion)> {
     let levels = levels(arguments)?;
     let version = levels.version();
-    let loaded = loader::load_as_owner(&arguments.configuration)?;
+    let loaded = loader::load_for_format(&arguments.configuration, arguments.cluster_id.is_none())?;
     check_quorum(arguments, &loaded.node, version)?;
     let voters = voters(arguments, &loaded.node)?;
     let cluster_id = cluster_id(arguments, &loaded.node)?;

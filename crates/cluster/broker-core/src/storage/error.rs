@@ -104,7 +104,7 @@ pub enum StorageError {
     /// The metadata log's directory is empty, and the node's others are not.
     #[error(
         "{} is to hold the metadata log and is empty, but this node's other directories belong to cluster {cluster_id}: its disk is \
-         not mounted, or new. Mount or restore it; if it is lost for good, `chronik format --ignore-formatted --config FILE` begins an empty one",
+         not mounted, or new. Mount or restore it; if it is lost for good, `chronik format --ignore-formatted` begins an empty one",
         path.display()
     )]
     NoMetadata {

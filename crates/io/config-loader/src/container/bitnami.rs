@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, bail, ensure};
 use chronik_config::{Layers, SecurityConfig};
 
-use super::Container;
+use super::{Container, data};
 use crate::Loaded;
 
 /// Its other names for settings.
@@ -46,7 +46,8 @@ const SCRIPTS_DONE: &str = "/bitnami/kafka/.user_scripts_initialized";
 pub(super) fn owns(variables: &BTreeMap<String, String>) -> bool {
     let is_typical = |name: &String| name.starts_with("KAFKA_CFG_") || name == "ALLOW_PLAINTEXT_LISTENER";
     variables.contains_key("KAFKA_CFG_PROCESS_ROLES")
-        || !variables.contains_key("KAFKA_PROCESS_ROLES") && variables.keys().any(is_typical)
+        || variables.keys().any(is_typical)
+            && (!variables.contains_key("KAFKA_PROCESS_ROLES") || data::has_bitnami_volume())
 }
 
 /// Returns the directory for mounted configuration files.
@@ -183,11 +184,16 @@ pub(super) fn check_first_start(container: &Container, loaded: &Loaded, is_new: 
         !has_scripts || Path::new(SCRIPTS_DONE).exists(),
         "the scripts in {SCRIPTS} would not be run: remove that mount, and run them in a service of their own"
     );
-    let has_scram = loaded.file.get("sasl.enabled.mechanisms").is_some_and(|all| all.contains("SCRAM"));
-    if is_new && has_scram && container.variables.contains_key("KAFKA_CLIENT_USERS") {
+    let with_scram = loaded
+        .file
+        .iter()
+        .filter(|(key, all)| key.ends_with("sasl.enabled.mechanisms") && all.contains("SCRAM"));
+    let without_scram: Vec<_> = with_scram.map(|(key, _)| (key, "PLAIN")).collect();
+    // That image has a default user, so it creates one even without any variable.
+    if is_new && !without_scram.is_empty() {
         let why = "this node is new, and would not create KAFKA_CLIENT_USERS for SCRAM. Run `chronik format --add-scram \
                    'SCRAM-SHA-512=[name=NAME,password=PASSWORD]'` in this service first, or do without SCRAM";
-        return Err(container.refusal(why, &[("sasl.enabled.mechanisms", "PLAIN")]));
+        return Err(container.refusal(why, &without_scram));
     }
     Ok(())
 }

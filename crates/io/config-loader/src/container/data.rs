@@ -133,6 +133,12 @@ fn stored(dir: &Path, key: &str) -> Option<String> {
     entries.into_iter().find(|entry| entry.key == key).map(|entry| entry.value)
 }
 
+/// Returns whether Bitnami's directory holds data, or is on a volume that the user has mounted.
+pub(super) fn has_bitnami_volume() -> bool {
+    let dir = Path::new(BITNAMI);
+    holds_data(dir).unwrap_or(true) || outlives_container(dir, &chronik_os::mounts().unwrap_or_default())
+}
+
 fn places_with_data() -> Result<Vec<&'static str>> {
     let mut found = Vec::new();
     for place in PLACES {

@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Error, Result, anyhow, bail, ensure};
 use chronik_config::{NodeConfig, Scope};
+use chronik_types::properties;
 
 use crate::settings::{Origin, Settings};
 use crate::{Arguments, Loaded, builtin, environment};
@@ -40,8 +41,8 @@ pub(crate) struct Container {
     is_compat: bool,
     /// Whether the container was set up for Bitnami's image.
     is_bitnami: bool,
-    /// Whether the command line names a configuration file.
-    names_file: bool,
+    /// The configuration file that the command line names.
+    named_file: Option<PathBuf>,
     /// The configuration file, if the command line names none and one is mounted.
     pub(crate) file: Option<PathBuf>,
     /// The variables that are not empty.
@@ -68,7 +69,7 @@ impl Container {
         Ok(Some(Container {
             is_compat: image == "compat",
             is_bitnami,
-            names_file: arguments.config.is_some(),
+            named_file: arguments.config.clone(),
             file,
             variables,
         }))
@@ -86,6 +87,11 @@ impl Container {
         let mut selected = Vec::new();
         let mut seen = BTreeMap::new();
         let mut doubtful = Vec::new();
+        // A command that started Kafka with this file has bypassed the script that reads the variables.
+        let names_former_file = self
+            .named_file
+            .as_ref()
+            .is_some_and(|named| self.is_compat || UNCLEAR_FILES.iter().any(|file| named == Path::new(file)));
         for (given, value) in environment {
             let name = if self.is_bitnami { bitnami::usual_name(given)? } else { given };
             let Some((key, meant)) = environment::setting(name, value)? else { continue };
@@ -112,13 +118,15 @@ impl Container {
                 && !(self.is_bitnami && bitnami::takes_either_prefix(&key))
                 && !self.variables.contains_key(&usual);
             if is_kafkas && chronik_config::find(Scope::Broker, &key).is_some() {
-                if self.is_compat && self.names_file {
+                if names_former_file {
                     doubtful.push(format!("{given}: remove it, or move it into the file as {key}"));
                 } else if has_other_prefix {
                     doubtful.push(format!("{given}: remove it, or rename it to {usual}"));
                 }
             }
-            selected.push((name.to_owned(), value.clone()));
+            let is_escaped = is_kafkas && self.named_file.is_none() && value.contains('\\');
+            selected
+                .push((name.to_owned(), if is_escaped { unescape(given, value)? } else { value.clone() }));
         }
         ensure!(
             doubtful.is_empty(),
@@ -180,8 +188,8 @@ impl Container {
     }
 
     /// Checks that the node leaves behind nothing that is mounted, and chooses the id of a new cluster.
-    pub(crate) fn prepare_start(&self, arguments: &Arguments, loaded: &mut Loaded) -> Result<()> {
-        if arguments.config.is_none()
+    pub(crate) fn prepare_start(&self, loaded: &mut Loaded) -> Result<()> {
+        if self.named_file.is_none()
             && self.file.is_none()
             && let Some(file) = UNCLEAR_FILES.iter().find(|file| Path::new(file).exists())
         {
@@ -191,20 +199,28 @@ impl Container {
                  the service:\n  command: [{program}start, --config, {file}]"
             );
         }
-        let is_new = data::check(self, loaded)?;
+        let is_new = self.prepare_format(loaded, true)?;
         if self.is_bitnami {
             bitnami::check_first_start(self, loaded, is_new)?;
         }
-        if is_new && loaded.node.cluster_id.is_none() {
-            if self.is_compat && !self.is_bitnami {
-                set_cluster_id(loaded, APACHE_CLUSTER_ID);
-            } else if !loaded.node.is_only_controller() {
-                let why = "this node is new, and does not know its cluster. `chronik cluster status` shows the id of a \
-                           running one, and `chronik random-uuid` makes one up";
-                return Err(self.refusal(why, &[("cluster.id", "<the same id on every node>")]));
-            }
+        if is_new && loaded.node.cluster_id.is_none() && !loaded.node.is_only_controller() {
+            let why = "this node is new, and does not know its cluster. `chronik cluster status` shows the id of a \
+                       running one, and `chronik random-uuid` makes one up";
+            return Err(self.refusal(why, &[("cluster.id", "<the same id on every node>")]));
         }
         Ok(())
+    }
+
+    /// Returns whether the node has no data yet. It then gets the former image's cluster id, if it `needs_id`.
+    ///
+    /// # Errors
+    /// It would be formatted beside other data.
+    pub(crate) fn prepare_format(&self, loaded: &mut Loaded, needs_id: bool) -> Result<bool> {
+        let is_new = data::check(self, loaded)?;
+        if is_new && needs_id && loaded.node.cluster_id.is_none() && self.is_compat && !self.is_bitnami {
+            set_cluster_id(loaded, APACHE_CLUSTER_ID);
+        }
+        Ok(is_new)
     }
 
     /// Returns the variable that sets `key`, with the prefix that the user's others have.
@@ -242,6 +258,17 @@ impl Container {
     }
 }
 
+/// Resolves backslashes. Kafka's images copy each value into a properties file as it is, where they are escapes.
+fn unescape(variable: &str, value: &str) -> Result<String> {
+    let mut text = String::from("key=");
+    for line in value.trim_end_matches('\n').split_inclusive('\n') {
+        // A line break without a backslash stays a part of the value.
+        text += &if line.ends_with("\\\n") { line.to_owned() } else { line.replace('\n', "\\n") };
+    }
+    let entries = properties::parse(text.as_bytes()).map_err(|error| anyhow!("{variable}: {error}"))?;
+    Ok(entries.into_iter().next().expect("the text begins with a key").value)
+}
+
 fn set_cluster_id(loaded: &mut Loaded, id: &str) {
     loaded.node.cluster_id = Some(id.into());
     loaded.file.insert("cluster.id".to_owned(), id.to_owned());
@@ -252,4 +279,18 @@ fn on_all_interfaces(listeners: &str) -> String {
     let without_host =
         |one: &str| Some(format!("{}://:{}", one.split_once("://")?.0, one.rsplit_once(':')?.1));
     listeners.split(',').filter_map(without_host).collect::<Vec<_>>().join(",")
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_backslash_means_what_it_does_in_a_properties_file() {
+        for (given, meant) in [
+            ("Module required \\\n  user=\\\"a\\\";\n", "Module required user=\"a\";"),
+            (r"Module required \ user=a;", "Module required  user=a;"),
+            ("#CN=a\\\\,b\nc", "#CN=a\\,b\nc"),
+        ] {
+            assert_eq!(super::unescape("NAME", given).unwrap(), meant);
+        }
+    }
 }
