@@ -40,6 +40,12 @@ def test_chaos_fails_a_command_that_neither_produces_nor_consumes():
     assert "tested nothing" not in chronik(*dev, "sh", "-c", "exit 7", expect=7)
 
 
+def test_a_fault_that_never_happens_fails_the_command():
+    ask = ["dev", "--port=0", "--nodes=1", "--", install.chronik_binary(), "chaos", "crash", "--at=produce"]
+    assert_contains(chronik(*ask, "--topic=misspelt", expect=1), "no request came", "misspelt", "did not happen")
+    assert_contains(chronik(*ask, "--node=2", expect=1), "there is no node 2")
+
+
 def attached(*arguments):
     return [install.chronik_binary(), "dev", "--attached", "--nodes=1", *arguments]
 

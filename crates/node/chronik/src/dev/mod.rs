@@ -241,7 +241,7 @@ fn serve(arguments: &Arguments, parent: Option<Parent>, output: Output) -> Resul
         began,
     };
     if let Some(secured) = &secured {
-        secured.write_librdkafka_file(&place.bootstrap())?;
+        secured.write_client_files(&place.bootstrap())?;
     }
     let seed = arguments.chaos.map(|seed| seed.unwrap_or_else(rand::random));
     let chaos = Chaos::new(seed, arguments.nodes, output);
@@ -267,6 +267,10 @@ fn serve(arguments: &Arguments, parent: Option<Parent>, output: Output) -> Resul
     temporary.map(Temporary::remove).transpose()?;
     let has_passed = !arguments.command.is_empty() && code == Some(ExitCode::SUCCESS);
     ensure!(!(has_passed && chaos.has_tested_nothing()), UNTESTED);
+    ensure!(
+        !(has_passed && chaos.has_missed_faults()),
+        "the command succeeded, but a fault that it asked for did not happen: see the lines with `no fault` above"
+    );
     // No exit code means a stop signal arrived during startup. The command never ran then, which must not count as
     // success.
     Ok(code.unwrap_or(if arguments.command.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }))

@@ -69,13 +69,14 @@ impl Secured {
         self.dir.join("librdkafka.properties")
     }
 
-    /// Writes that file. Every run does so, because the ports may change.
-    pub fn write_librdkafka_file(&self, bootstrap: &str) -> Result<()> {
+    /// Writes both files for clients. Every run does so, because the ports and the folder's path may change.
+    pub fn write_client_files(&self, bootstrap: &str) -> Result<()> {
         let path = self.client_file();
         let java = fs::read_to_string(&path).with_context(|| format!("read {}", path.display()))?;
         let password = java.split_once("password=\"").and_then(|(_, rest)| rest.split('"').next());
         let password = password
             .with_context(|| format!("{} has no password: choose another --data-dir", path.display()))?;
+        self.write_java_file(password)?;
         let properties = format!(
             "bootstrap.servers={bootstrap}\n\
              security.protocol=SASL_SSL\n\
@@ -126,6 +127,8 @@ impl Secured {
         node.distinguished_name.push(DnType::CommonName, "localhost");
         node.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+        // Strict verification requires this, as in Python 3.13.
+        node.use_authority_key_identifier_extension = true;
         let key = KeyPair::generate()?;
         let certificate = node.signed_by(&key, &authority)?;
         self.write("ca.pem", &authority.pem())?;
@@ -138,6 +141,10 @@ impl Secured {
         for mechanism in ["SCRAM-SHA-256", "SCRAM-SHA-512"] {
             self.users.push(first_users::parse(&format!("{mechanism}=[name={USER},password={password}]"))?);
         }
+        self.write_java_file(&password)
+    }
+
+    fn write_java_file(&self, password: &str) -> Result<()> {
         let trusted = self.dir.join("ca.pem");
         let properties = format!(
             "security.protocol=SASL_SSL\n\
@@ -152,6 +159,10 @@ impl Secured {
 
     fn write(&self, name: &str, text: &str) -> Result<()> {
         let path = self.dir.join(name);
+        // Clients may be reading it, and it may have the only copy of the password.
+        if fs::read_to_string(&path).is_ok_and(|present| present == text) {
+            return Ok(());
+        }
         let file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&path);
         file.and_then(|mut file| file.write_all(text.as_bytes()))
             .with_context(|| format!("write {}", path.display()))

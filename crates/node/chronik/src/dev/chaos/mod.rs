@@ -17,7 +17,7 @@ use std::sync::{Arc, mpsc};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, anyhow, bail};
 use bytes::Bytes;
 use chronik_admin::ClientOptions;
 use chronik_admin::text::{counted, format_error, time};
@@ -37,6 +37,7 @@ pub const TIMEOUT: Duration = Duration::from_secs(10);
 pub struct Chaos {
     /// `None` if there are only faults on request.
     seed: Option<u32>,
+    nodes: u16,
     output: Output,
     state: Mutex<State>,
     /// Notified for a new job, and at the end.
@@ -48,7 +49,7 @@ pub struct Chaos {
 struct State {
     schedule: Option<Schedule>,
     /// The faults that wait for a request, oldest first.
-    armed: Vec<Fault>,
+    armed: Vec<Occasion>,
     jobs: VecDeque<Job>,
     /// The connections of clients, each with its node. Dropping the sender cuts one.
     clients: Vec<(i32, oneshot::Sender<()>)>,
@@ -56,10 +57,12 @@ struct State {
     isolated: Option<i32>,
     /// Whether a client has sent a request that can meet a fault.
     has_seen_request: bool,
+    /// Whether a fault has not happened, and whoever asked for it was not told.
+    has_missed_faults: bool,
     is_over: bool,
 }
 
-/// A fault that has met its request, or needs none.
+/// A fault, and the request that it has met, if any.
 struct Occasion {
     fault: Fault,
     request: Option<Request>,
@@ -93,7 +96,7 @@ impl Chaos {
     pub fn new(seed: Option<u32>, nodes: u16, output: Output) -> Arc<Chaos> {
         let state = State { schedule: seed.map(|seed| Schedule::new(seed, nodes)), ..State::default() };
         let injected = AtomicU64::new(0);
-        Arc::new(Chaos { seed, output, state: Mutex::new(state), changed: Condvar::new(), injected })
+        Arc::new(Chaos { seed, nodes, output, state: Mutex::new(state), changed: Condvar::new(), injected })
     }
 
     /// Begins to inject faults into `nodes`, as the client that `client` describes.
@@ -124,9 +127,12 @@ impl Chaos {
 
     /// Injects a fault, or lets it wait for its request. Returns what has happened.
     pub async fn request(&self, mut fault: Fault) -> Result<String> {
+        if let Some(node) = fault.node.filter(|node| !(1..=i32::from(self.nodes)).contains(node)) {
+            bail!("there is no node {node}");
+        }
         fault.at = fault.at.or((fault.kind == Kind::LoseResponse).then_some(Trigger::Produce));
         if let Some(trigger) = fault.at {
-            self.state.lock().armed.push(fault);
+            self.state.lock().armed.push(Occasion { fault, request: None, number: None });
             return Ok(format!("the fault waits for the next {trigger} request"));
         }
         let (sender, outcome) = oneshot::channel();
@@ -139,6 +145,11 @@ impl Chaos {
         self.seed.is_some() && !self.state.lock().has_seen_request
     }
 
+    /// Whether a fault that was asked for with `--at` has failed, or was still waiting at the end.
+    pub fn has_missed_faults(&self) -> bool {
+        self.state.lock().has_missed_faults
+    }
+
     /// Whether any request can meet a fault at the moment.
     fn is_active(&self) -> bool {
         self.seed.is_some() || !self.state.lock().armed.is_empty()
@@ -148,9 +159,9 @@ impl Chaos {
     fn meet(&self, request: Request) -> Option<Occasion> {
         let mut state = self.state.lock();
         state.has_seen_request = true;
-        if let Some(at) = state.armed.iter().position(|fault| fault.waits_for(&request)) {
-            let fault = state.armed.remove(at).aimed_at(&request);
-            return Some(Occasion { fault, request: Some(request), number: None });
+        if let Some(at) = state.armed.iter().position(|armed| armed.fault.waits_for(&request)) {
+            let Occasion { fault, number, .. } = state.armed.remove(at);
+            return Some(Occasion { fault: fault.aimed_at(&request), request: Some(request), number });
         }
         let (number, kind) = state.schedule.as_mut()?.count(request.trigger, request.subject()?)?;
         let kind =
@@ -161,7 +172,8 @@ impl Chaos {
 
     /// Lets a fault wait for the retry of a request that it could not be applied to, which may go to another node.
     fn postpone(&self, occasion: Occasion) {
-        self.state.lock().armed.insert(0, Fault { node: None, ..occasion.fault });
+        let fault = Fault { node: None, ..occasion.fault };
+        self.state.lock().armed.insert(0, Occasion { fault, ..occasion });
     }
 
     fn submit(&self, occasion: Occasion, waiter: Waiter) {
@@ -187,6 +199,7 @@ impl Chaos {
     fn report(&self, occasion: &Occasion, outcome: &Result<String>) {
         let Occasion { fault, request, number } = occasion;
         self.injected.fetch_add(outcome.is_ok().into(), Ordering::Relaxed);
+        self.state.lock().has_missed_faults |= outcome.is_err() && fault.at.is_some() && number.is_none();
         let subject = request.as_ref().and_then(Request::subject);
         let cause = match (fault.at.zip(subject.as_ref()), number) {
             (Some((trigger, subject)), Some(number)) => format!("at {trigger} {number} of {subject}"),
@@ -230,10 +243,15 @@ impl Drop for Injector {
         chaos.changed.notify_all();
         // A panic of the thread is already in the log.
         drop(self.thread.take().map(JoinHandle::join));
+        let armed = std::mem::take(&mut chaos.state.lock().armed);
+        for occasion in armed.iter().filter(|occasion| occasion.number.is_none()) {
+            chaos.report(occasion, &Err(anyhow!("no request came for {}", json!(occasion.fault))));
+        }
         if let Some(seed) = chaos.seed {
             let faults = chaos.injected.load(Ordering::Relaxed);
+            let why = if faults == 0 { ", because clients sent too few requests" } else { "" };
             let text =
-                format!("{}; --chaos={seed} makes the same choices", counted(faults as usize, "fault"));
+                format!("{}{why}; --chaos={seed} makes the same choices", counted(faults as usize, "fault"));
             chaos.print(json!({ "seed": seed, "faults": faults }), &text);
         }
     }
