@@ -100,7 +100,10 @@ def test_taken_over_and_given_back(servers, origin):
 
     cluster.nodes, earlier_errors = kafka, [line for node in kafka.values() for line in node.errors()]
     cluster.start()
-    assert_equal(contents.describe(kafka[1], 2), second | {"former settings": first["former settings"]}, ignoring=())
+    returned = contents.describe(kafka[1], 2)
+    # Kafka lists the key in which Chronik remembers a deleted topic, without its value.
+    returned["settings"] = [one for one in returned["settings"] if not one.startswith(": chronik.state.kept.topic.")]
+    assert_equal(returned, second | {"former settings": first["former settings"]}, ignoring=())
     assert [line for node in kafka.values() for line in node.errors() if line not in earlier_errors] == []
     contents.fill(kafka[1], 3)
     contents.describe(kafka[1], 3)

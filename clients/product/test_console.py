@@ -502,7 +502,7 @@ def test_console_doctor_and_rebalance_show_a_skewed_load(servers, browser):
     chronik("config", "set", "chronik.balance=auto", "-b", bootstrap)
     writer.stop()
     cluster.nodes[4].stop()
-    reload_until(page, "/balance", "main", "auto waits: broker 4 is down")
+    reload_until(page, "/balance", "main", "broker 4 is down, and may return")
 
 
 def broker_with_connect(servers):

@@ -91,7 +91,8 @@ def test_two_clusters(servers):
     assert [prometheus.panel("Partitions without", job) for job in (PRODUCTION, STAGING)] == [0, 0]
 
     command(production, "topic", "create", "mail", "--partitions", "6")
-    produce(production, "mail", range(6), age=3600)
+    # Only a partition that the share group has fetched from has a lag, so a record must remain in that one.
+    produce(production, "mail", range(6), count=2, age=3600)
     command(production, "group", "reset", "audit", "--topic", "mail", "--to-earliest", "--execute")
     command(production, "group", "alter", "senders", "--set", "share.auto.offset.reset=earliest")
     command(production, "consume", "mail", "--share", "senders", "-n", "1")

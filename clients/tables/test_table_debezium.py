@@ -104,6 +104,8 @@ def test_the_table_equals_the_databases(servers, rng, dialect):
     database = dialect(servers, rng)
     database.change_rows(3 * CHANGES)
     pipeline = Pipeline(servers, database)
+    # The first mark may be a part of the initial snapshot, and come before its other rows.
+    pipeline.wait_current()
     pipeline.wait_current()
     pipeline.assert_equal()
     steps = DETERMINED + UNDETERMINED
