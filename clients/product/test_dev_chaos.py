@@ -178,7 +178,7 @@ def test_each_fault_on_request(servers, arguments):
     assert dev.read("ledger", lines[-1]) == lines
 
     consumer = Consumer(dev.config | {"group.id": "audit", "group.protocol": "consumer", "enable.auto.commit": False,
-                                      "auto.offset.reset": "earliest"})
+                                      "auto.offset.reset": "earliest", "fetch.wait.max.ms": 20})
     consumer.subscribe(["ledger"])
     first = consumer.poll(proc.DEADLINE)
     dev.chaos("lose-response --at offset-commit")
