@@ -44,6 +44,11 @@ def struct(name, fields):
         for field, kind in fields.items()]}
 
 
+def meaning(value):
+    """A column keeps its type, and one of strings holds a number as JSON. No string of the model looks like that."""
+    return json.loads(value) if isinstance(value, str) and value[:1].isdigit() else value
+
+
 class Database:
     """One table, and the events that Debezium would send for it. A statement of DDL shows in the next event."""
 
@@ -166,7 +171,7 @@ class History:
     def check(self):
         rows = self.rows()
         assert not self.erased & rows.keys(), "2: an erased person is in the table"
-        found = sorted(({name: row.get(name) for name in self.database.columns} for row in rows.values()),
+        found = sorted(({name: meaning(row.get(name)) for name in self.database.columns} for row in rows.values()),
                        key=lambda row: row["id"] or 0)
         if self.mode == "upsert" and self.is_on and found != list(self.database.rows.values()):
             is_told = self.catalog.warnings(self.topic) or await_table(self.run, self.topic)["missedOffsets"]
