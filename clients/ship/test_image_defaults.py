@@ -186,7 +186,6 @@ def test_mounted_file_is_read_with_the_precedence_of_its_image(compat, file, par
     (None, {"KAFKA_OFFSETS_RETENTION_MINUTES": 1}, "rename it to KAFKA_CFG_OFFSETS_RETENTION_MINUTES"),
     (f"{BITNAMI}/meta.properties", {"KAFKA_CFG_PROCESS_ROLES": None, "KAFKA_PROCESS_ROLES": "broker,controller",
                                     "KAFKA_LOG_RETENTION_MS": 1}, "rename it to KAFKA_CFG_LOG_RETENTION_MS"),
-    (None, {"KAFKA_CFG_LISTENER_NAME_PLAINTEXT_SASL_ENABLED_MECHANISMS": "SCRAM-SHA-512"}, "format --add-scram"),
     (None, {"KAFKA_NODE_ID_COMMAND": "echo 1"}, "as KAFKA_CFG_NODE_ID"),
     (None, {"KAFKA_CFG_CONTROLLER_QUORUM_VOTERS": "1@a:9093,2@b:9093"}, "KAFKA_KRAFT_CLUSTER_ID: "),
     ("/bitnami/kafka/config/kafka_jaas.conf",
@@ -218,6 +217,16 @@ def test_port_is_closed_until_the_node_serves(compat):
     compat.servers.program("node", compat.inside(*compat.command)).wait_for_output("listening")
     proc.run(compat.inside("nc", "-z", "localhost", compat.controller))
     proc.run(compat.inside("nc", "-z", "localhost", compat.port), expect=1)
+
+
+def test_bitnamis_default_user_stops_a_new_node_only_if_a_listener_has_logins(bitnami):
+    protocols = "KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP"
+    bitnami.env["KAFKA_CFG_LISTENERS"] += f",OUTER://localhost:{proc.free_ports(1)[0]}"
+    bitnami.env |= {protocols: "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,OUTER:SASL_PLAINTEXT",
+                    "KAFKA_CFG_LISTENER_NAME_OUTER_SASL_ENABLED_MECHANISMS": "SCRAM-SHA-512"}
+    assert "format --add-scram" in bitnami.refusal()
+    bitnami.env[protocols] = bitnami.env[protocols].replace("SASL_", "")
+    bitnami.start()
 
 
 def test_users_that_a_script_would_have_added_stop_the_node(compat):

@@ -189,8 +189,10 @@ pub(super) fn check_first_start(container: &Container, loaded: &Loaded, is_new: 
         .iter()
         .filter(|(key, all)| key.ends_with("sasl.enabled.mechanisms") && all.contains("SCRAM"));
     let without_scram: Vec<_> = with_scram.map(|(key, _)| (key, "PLAIN")).collect();
+    let security = SecurityConfig::resolve(&Layers { file: &loaded.file, ..Layers::none() });
+    let has_logins = security.listeners().any(|(_, listener)| listener.protocol.has_sasl());
     // That image has a default user, so it creates one even without any variable.
-    if is_new && !without_scram.is_empty() {
+    if is_new && has_logins && !without_scram.is_empty() {
         let why = "this node is new, and would not create KAFKA_CLIENT_USERS for SCRAM. Run `chronik format --add-scram \
                    'SCRAM-SHA-512=[name=NAME,password=PASSWORD]'` in this service first, or do without SCRAM";
         return Err(container.refusal(why, &without_scram));

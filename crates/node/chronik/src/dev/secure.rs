@@ -69,14 +69,19 @@ impl Secured {
         self.dir.join("librdkafka.properties")
     }
 
-    /// Writes both files for clients. Every run does so, because the ports and the folder's path may change.
+    /// Updates both files for clients. Every run does so, because the ports and the folder's path may change.
     pub fn write_client_files(&self, bootstrap: &str) -> Result<()> {
         let path = self.client_file();
         let java = fs::read_to_string(&path).with_context(|| format!("read {}", path.display()))?;
         let password = java.split_once("password=\"").and_then(|(_, rest)| rest.split('"').next());
         let password = password
             .with_context(|| format!("{} has no password: choose another --data-dir", path.display()))?;
-        self.write_java_file(password)?;
+        let key = "ssl.truststore.location=";
+        if let Some(line) = java.lines().find(|line| line.starts_with(key) && line.ends_with("secure/ca.pem"))
+        {
+            let moved = java.replace(line, &format!("{key}{}", self.dir.join("ca.pem").display()));
+            self.write("client.properties", &moved)?;
+        }
         let properties = format!(
             "bootstrap.servers={bootstrap}\n\
              security.protocol=SASL_SSL\n\
@@ -141,10 +146,6 @@ impl Secured {
         for mechanism in ["SCRAM-SHA-256", "SCRAM-SHA-512"] {
             self.users.push(first_users::parse(&format!("{mechanism}=[name={USER},password={password}]"))?);
         }
-        self.write_java_file(&password)
-    }
-
-    fn write_java_file(&self, password: &str) -> Result<()> {
         let trusted = self.dir.join("ca.pem");
         let properties = format!(
             "security.protocol=SASL_SSL\n\

@@ -142,7 +142,8 @@ fn bind_for(
     };
     endpoint.port = socket.local_addr()?.as_socket().expect("it is a TCP socket").port();
     let endpoint = endpoint.clone();
-    let (socket, listener) = (Mutex::new(Some(socket)), Mutex::new(None));
+    let socket = Mutex::new(Some(socket));
+    let listener = Mutex::new(None);
     Ok(BoundListener {
         configured,
         endpoint,

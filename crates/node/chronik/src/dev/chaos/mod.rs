@@ -247,6 +247,10 @@ impl Drop for Injector {
         for occasion in armed.iter().filter(|occasion| occasion.number.is_none()) {
             chaos.report(occasion, &Err(anyhow!("no request came for {}", json!(occasion.fault))));
         }
+        let jobs = std::mem::take(&mut chaos.state.lock().jobs);
+        for job in jobs.iter().filter(|job| job.occasion.number.is_none()) {
+            chaos.report(&job.occasion, &Err(anyhow!("the cluster stopped before its turn")));
+        }
         if let Some(seed) = chaos.seed {
             let faults = chaos.injected.load(Ordering::Relaxed);
             let why = if faults == 0 { ", because clients sent too few requests" } else { "" };
