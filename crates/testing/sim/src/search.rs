@@ -11,6 +11,16 @@ use crate::scenarios::{self, Outcome, Scenario};
 /// How many seeds are tried for each fault.
 pub const SEEDS_MAX: u64 = 300;
 
+/// The scenario that runs one of the operator's scripts, for a fault whose steps are rarely drawn.
+macro_rules! script {
+    ($name:literal) => {
+        |world, _| {
+            let text = include_str!(concat!("../tests/scripts/", $name, ".txt"));
+            Ok(Vec::from_iter(scenarios::operator::run_script(world, text).violation))
+        }
+    };
+}
+
 /// Each fault, the scenario that detects it, and text that the violation must contain. At least about one seed in fifty
 /// must detect it. A test checks that no fault is left out.
 pub const SEARCHES: &[(PlantedFault, Scenario, &str)] = &[
@@ -77,13 +87,17 @@ pub const SEARCHES: &[(PlantedFault, Scenario, &str)] = &[
     (PlantedFault::StartAtLocalSegments, scenarios::tiered::run, "start is allowed"),
     (PlantedFault::DeleteBeforeUploaded, scenarios::tiered::run, "covered"),
     (PlantedFault::NameReserveLikePartitions, scenarios::operator::run, "a node ends"),
-    (PlantedFault::WaitForUnscheduledSync, scenarios::operator::run, "not served"),
+    (PlantedFault::WaitForUnscheduledSync, script!("syncs-become-strict"), "not served"),
     (PlantedFault::RetryOversizedDeadLetter, scenarios::operator::run, "queue stands"),
-    (PlantedFault::RestoreWithoutSchemas, scenarios::operator::run, "schemas"),
-    (PlantedFault::UntierFromOwnFiles, scenarios::operator::run, "lost"),
-    (PlantedFault::ExposeCatalog, scenarios::operator::run, "unreadable"),
-    (PlantedFault::KeepSharePositionAfterDivergence, scenarios::operator::run, "not delivered"),
-    (PlantedFault::TrustWildcardOnInternalTopics, scenarios::operator::run, "rights"),
+    (PlantedFault::RestoreWithoutSchemas, script!("schemas-are-restored"), "schemas"),
+    (PlantedFault::UntierFromOwnFiles, script!("new-leader-is-untiered"), "lost"),
+    (PlantedFault::ExposeCatalog, script!("catalog-is-deleted"), "unreadable"),
+    (
+        PlantedFault::KeepSharePositionAfterDivergence,
+        script!("queue-meets-unclean-election"),
+        "not delivered",
+    ),
+    (PlantedFault::TrustWildcardOnInternalTopics, script!("wildcard-meets-internal-topic"), "rights"),
     (PlantedFault::HealAtOnce, scenarios::operator::run, "has been down for only"),
     (PlantedFault::MoveExcludedTopics, scenarios::balance::run, "is excluded"),
     (PlantedFault::RetryEarly, scenarios::operator::run_queues, "no pause"),
@@ -103,7 +117,7 @@ pub const SEARCHES: &[(PlantedFault, Scenario, &str)] = &[
     (PlantedFault::SweepUndecidedFiles, scenarios::operator::run_tables, "table lacks a file"),
     (PlantedFault::KeepReplacedRows, scenarios::operator::run_tables, "table keeps a replaced row"),
     (PlantedFault::MergeWithoutDeletes, scenarios::operator::run_tables, "table keeps a replaced row"),
-    (PlantedFault::SkipTableDivergence, scenarios::operator::run_tables, "table lacks a record"),
+    (PlantedFault::SkipTableDivergence, script!("table-meets-unclean-election"), "table lacks a record"),
     (PlantedFault::SkipAnchor, scenarios::mirror::run, "prefix"),
     (PlantedFault::TruncateMirrorUnasked, scenarios::mirror::run, "committed stays"),
     (PlantedFault::StartEpochInMirror, scenarios::mirror::run, "catches up"),
@@ -131,12 +145,6 @@ pub const SLOW: &[PlantedFault] = &[
     PlantedFault::TrustUploadedOffset,
     PlantedFault::KeepLeaderlessObjects,
     PlantedFault::NameReserveLikePartitions,
-    PlantedFault::WaitForUnscheduledSync,
-    PlantedFault::RestoreWithoutSchemas,
-    PlantedFault::UntierFromOwnFiles,
-    PlantedFault::ExposeCatalog,
-    PlantedFault::KeepSharePositionAfterDivergence,
-    PlantedFault::TrustWildcardOnInternalTopics,
     PlantedFault::HealAtOnce,
     PlantedFault::MoveExcludedTopics,
     PlantedFault::ForgetPauses,
@@ -152,7 +160,6 @@ pub const SLOW: &[PlantedFault] = &[
     PlantedFault::SweepUndecidedFiles,
     PlantedFault::KeepReplacedRows,
     PlantedFault::MergeWithoutDeletes,
-    PlantedFault::SkipTableDivergence,
     PlantedFault::SkipAnchor,
     PlantedFault::TruncateMirrorUnasked,
     PlantedFault::StartEpochInMirror,

@@ -48,9 +48,14 @@ pub fn focus_of(name: &str) -> Option<Focus> {
 
 /// Runs a script: a step on each line, and comments that begin with `#`. The seed decides the timing.
 pub fn replay(text: &str, seed: u64, echo: bool) -> Report {
-    let lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
     journal::begin(echo);
-    run_in(&World::new(seed), Script::Given(lines.map(String::from).collect()))
+    run_script(&World::new(seed), text)
+}
+
+/// Like [`replay`], as a part of a scenario.
+pub(crate) fn run_script(world: &World, text: &str) -> Report {
+    let lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
+    run_in(world, Script::Given(lines.map(String::from).collect()))
 }
 
 /// Returns the shortest script that was found to fail as the seed does.
