@@ -194,7 +194,8 @@ pub(super) fn check_first_start(container: &Container, loaded: &Loaded, is_new: 
     // That image has a default user, so it creates one even without any variable.
     if is_new && has_logins && !without_scram.is_empty() {
         let why = "this node is new, and would not create KAFKA_CLIENT_USERS for SCRAM. Run `chronik format --add-scram \
-                   'SCRAM-SHA-512=[name=NAME,password=PASSWORD]'` in this service first, or do without SCRAM";
+                   'SCRAM-SHA-512=[name=NAME,password=PASSWORD]'` in this service first, or `chronik format` alone if it \
+                   joins a cluster that has these users. A new cluster can also do without SCRAM";
         return Err(container.refusal(why, &without_scram));
     }
     Ok(())
