@@ -22,6 +22,8 @@ pub(super) struct Pending {
     kept: Vec<u32>,
     /// The slots that wait for the replication quota.
     throttled: Vec<u32>,
+    /// The slots that wait for the follower's next request.
+    deferred: VecDeque<u32>,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -31,6 +33,7 @@ struct Mark {
     is_in_queue: [bool; 2],
     is_listed: bool,
     is_throttled: bool,
+    is_deferred: bool,
 }
 
 impl Mark {
@@ -135,6 +138,22 @@ impl Pending {
         }
     }
 
+    /// Sets a slot that was taken aside until [`Pending::resume_deferred`].
+    pub(super) fn defer(&mut self, at: u32) {
+        if !std::mem::replace(&mut self.marks[at as usize].is_deferred, true) {
+            self.deferred.push_back(at);
+        }
+    }
+
+    /// Keeps up to `count` deferred slots for the next pass, the oldest first. Returns whether there are more.
+    pub(super) fn resume_deferred(&mut self, count: usize) -> bool {
+        for at in self.deferred.drain(..count.min(self.deferred.len())) {
+            self.marks[at as usize].is_deferred = false;
+            self.kept.push(at);
+        }
+        !self.deferred.is_empty()
+    }
+
     /// Ends the last pass with a response: no slot is kept any more, and the other queue goes first next time.
     pub(super) fn answered(&mut self) {
         self.kept.clear();
@@ -203,6 +222,22 @@ mod tests {
         pending.keep(2);
         pending.resume_throttled();
         assert_eq!(drain(&mut pending), [0, 1, 2]);
+    }
+
+    #[test]
+    fn deferred_slots_outlast_responses_and_return_first_in_portions() {
+        let mut pending = with_slots(4);
+        drain(&mut pending);
+        for at in [0, 1, 0, 2] {
+            pending.defer(at);
+        }
+        pending.answered();
+        assert!(drain(&mut pending).is_empty());
+        pending.push(3);
+        assert!(pending.resume_deferred(2));
+        assert_eq!(drain(&mut pending), [0, 1, 3]);
+        assert!(!pending.resume_deferred(2));
+        assert_eq!(drain(&mut pending), [2]);
     }
 
     #[test]

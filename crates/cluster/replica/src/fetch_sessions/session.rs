@@ -273,6 +273,16 @@ impl Session {
         self.pending.throttle(at);
     }
 
+    /// Sets a slot that this pass has taken aside, until it changes or the follower's next request arrives.
+    pub fn defer(&mut self, at: u32) {
+        self.pending.defer(at);
+    }
+
+    /// Gives up to `count` deferred slots to the pass that is about to begin. Returns whether there are more.
+    pub fn resume_deferred(&mut self, count: usize) -> bool {
+        self.pending.resume_deferred(count)
+    }
+
     /// Ends a pass with a response. `turns` has every slot that the pass has kept.
     pub fn answered(&mut self, turns: impl IntoIterator<Item = (u32, Requeue)>) {
         self.pending.answered();

@@ -64,9 +64,10 @@ pub struct Readable {
     pub diverging: Option<EpochEnd>,
     /// Whether a follower has caught up, so that the ISR should expand.
     pub may_expand: bool,
-    /// Whether the next fetch must read this partition even without a change, because there is more data or the
-    /// follower's progress must be updated.
+    /// Whether the next fetch must read this partition even without a change, because there is more data.
     pub read_again: bool,
+    /// Whether the follower's progress must be updated, which only the first read of its next request does.
+    pub awaits_request: bool,
     /// Whether the reader is a follower for which the high watermark does not wait.
     pub is_catching_up: bool,
     /// Whether there are records that the reader gets only once the replication quota has room.
@@ -94,6 +95,7 @@ impl Partition {
             diverging: None,
             may_expand: false,
             read_again: true,
+            awaits_request: false,
             is_catching_up: false,
             is_held_back: false,
             is_remote: false,
@@ -158,7 +160,8 @@ impl Partition {
             let known = state.replica(follower.id).filter(|replica| replica.end != Offset::NONE);
             if let Some(known) = known.filter(|_| !follower.is_first_read) {
                 // Only a fetch that arrives after a change of the ISR shows that the follower is still there.
-                readable.read_again |= !state.is_in_sync(follower.id) || known.eligible != follower.eligible;
+                readable.awaits_request =
+                    !state.is_in_sync(follower.id) || known.eligible != follower.eligible;
             } else {
                 readable.may_expand = state.update_follower(follower, wanted)?;
                 readable.offsets.high_watermark = state.high_watermark;

@@ -40,12 +40,12 @@ fn whatever_lets_a_follower_join_notifies_its_session() {
     leader.watch(&watch, 0);
     let is_notified = || !watch.take().is_empty();
     let barred = read(&leader, third(30, true), 0);
-    assert!(!barred.may_expand && !barred.read_again && !is_notified());
+    assert!(!barred.may_expand && !barred.read_again && !barred.awaits_request && !is_notified());
 
     lead(&leader, 0, 0, &[1, 2]);
     assert!(is_notified(), "the bar is lifted");
     let parked = read(&leader, third(30, false), 0);
-    assert!(!parked.may_expand && parked.read_again, "a parked fetch is no sign of life");
+    assert!(!parked.may_expand && parked.awaits_request, "a parked fetch is no sign of life");
     assert!(read(&leader, third(30, true), 0).may_expand);
 
     leader.propose(OWN, Duration::ZERO, LAG_MAX).unwrap();

@@ -118,8 +118,10 @@ impl Pass {
         // A newer request has taken over the session, so answer this one without waiting.
         let Some(mut session) = context.session() else { return Pass { is_empty: true, ..pass } };
         pass.is_empty = session.count() == 0;
-        if let ReaderKind::Follower(_) = limits.who {
+        let mut needs_request = false;
+        if let ReaderKind::Follower(follower) = &limits.who {
             pass.quota = replication::leader_quota_exceeded(replicas);
+            needs_request = follower.is_first_read && session.resume_deferred(EXAMINED_MAX);
         }
         let image = replicas.cluster.image();
         let selector = limits.rack.as_ref().map(|rack| Selector::new(&limits.requester, rack));
@@ -133,6 +135,7 @@ impl Pass {
             left = left.saturating_sub(1);
             pass.is_cut_short |= context.incremental && left == 0;
         }
+        pass.is_cut_short |= needs_request;
         while let Some(at) = session.take_listed() {
             pass.scan_slot(&scan, &mut session, at);
         }
@@ -212,6 +215,9 @@ impl Pass {
             session.set_catching_up(slot, readable.is_catching_up);
             if readable.is_held_back {
                 session.throttle(slot);
+            }
+            if readable.awaits_request {
+                session.defer(slot);
             }
             let mut answer = without_records(partition, &readable.offsets);
             answer.continued_offset = scan.limits.is_streamed().then(|| wanted.read_offset());
