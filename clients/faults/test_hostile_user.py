@@ -46,10 +46,17 @@ PROPERTIES = {
 }
 WEIGHTS = {"step_topic_settings": 8, "step_records": 3, "step_queue": 4, "step_schemas": 2, "step_consumer_group": 2}
 STEPS = [name for name in dir(User) if name.startswith("step_")]
-# Of each of these kinds, at least a fifth must be accepted.
-ESSENTIAL = ["topic", "topic setting", "group setting", "batch", "fetch", "consumer member", "share member",
-             "classic member", *sized([], ["streams member", "acknowledgement", "schema", "offset commit",
-                                           "transaction", "HTTP write", "console page", "telemetry"])]
+# Of each of these kinds, at least a fifth must be accepted. The value is a step that draws it.
+ESSENTIAL = {
+    "topic": "step_topic_settings", "topic setting": "step_topic_settings", "group setting": "step_queue",
+    "batch": "step_records", "fetch": "step_records", "consumer member": "step_consumer_group",
+    "share member": "step_share_group", "classic member": "step_classic_group",
+    **sized({}, {"streams member": "step_streams_group", "acknowledgement": "step_queue", "schema": "step_schemas",
+                 "offset commit": "step_offsets", "transaction": "step_transaction",
+                 "HTTP write": "step_http_records", "console page": "step_console", "telemetry": "step_telemetry"}),
+}
+# One step can draw hundreds of members beyond a limit, so a kind fails only after this many of its steps.
+STEPS_FOR_VERDICT = 40
 PROBES = ["produce", "fetch", "offset commit", "/livez"]
 
 
@@ -80,15 +87,20 @@ class Run:
         self.accepted[kind] += not code
         self.refusals[kind].update([code] * bool(code))
 
+    def rarely_accepted(self):
+        # A few draws may all be unlucky.
+        return [kind for kind in ESSENTIAL if self.accepted[kind] * 5 < self.drawn[kind] - 10 or not self.drawn[kind]]
+
     def next_step(self, rng):
-        """Returns any step while there is time, and afterwards those that a kind of step or a key still needs."""
+        """Returns any step while there is time, and afterwards those that a key or an essential kind still needs."""
         with contextlib.suppress(IndexError):
             return self.untried.pop()
         if self.seconds() < SECONDS:
             return rng.choices(STEPS, [WEIGHTS.get(step, 1) for step in STEPS])[0]
         steps = {"topic": "step_topic_settings", "share": "step_queue"}
-        return next((steps.get(kind, f"step_{kind}_group") for kind, deck in self.decks.items()
-                     if not deck.has_dealt_all), None)
+        needed = [steps.get(kind, f"step_{kind}_group") for kind, deck in self.decks.items() if not deck.has_dealt_all]
+        needed += [step for step in map(ESSENTIAL.get, self.rarely_accepted()) if self.drawn[step] < STEPS_FOR_VERDICT]
+        return next(iter(needed), None)
 
     def act(self, user):
         try:
@@ -244,6 +256,5 @@ def test_one_user_harms_no_node_and_no_other_user(servers):
               f"longest waits {waits}")
     print(f"{run.seconds():.0f} s, in which the machine used {proc.machine_cpu_seconds() - machine_cpu:.0f} CPU s")
     assert not excesses, f"seed {options.seed}"
-    # A few draws may all be unlucky.
-    assert [kind for kind in ESSENTIAL if run.accepted[kind] * 5 < run.drawn[kind] - 10 or not run.drawn[kind]] == []
+    assert run.rarely_accepted() == []
     assert share_of_keys > sized(0.6, 0.9)
