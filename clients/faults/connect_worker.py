@@ -1,5 +1,6 @@
 """A Kafka Connect worker in distributed mode, with exactly-once sources."""
 
+import contextlib
 import json
 import urllib.error
 import urllib.request
@@ -52,3 +53,18 @@ def put_connector(worker, name, config):
     request = urllib.request.Request(f"{worker.url}/connectors/{name}/config", json.dumps(config).encode(),
                                      {"Content-Type": "application/json"}, method="PUT")
     worker.wait_until("the connector is created", attempt, timeout=SECONDS_MAX, every=0.5)
+
+
+def restart_orphaned_tasks(worker, name):
+    """Restarts the tasks that could not reach the leading worker when they began. Connect leaves that to its user.
+
+    A task that has failed for any other reason, such as a broker's answer, stays failed.
+    """
+    url = f"{worker.url}/connectors/{name}"
+    # The worker may be starting or rebalancing.
+    with contextlib.suppress(OSError):
+        for task in json.load(urllib.request.urlopen(f"{url}/status", timeout=5))["tasks"]:
+            if task["state"] == "FAILED" and "forward REST request" in task["trace"]:
+                urllib.request.urlopen(urllib.request.Request(f"{url}/tasks/{task['id']}/restart", method="POST"),
+                                       timeout=30)
+                print(f"task {task['id']} was restarted")

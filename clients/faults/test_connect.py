@@ -8,7 +8,14 @@ import time
 
 import pytest
 
-from faults.connect_worker import BROKER_PROPERTIES, SECONDS_MAX, lines_connector, put_connector, start_worker
+from faults.connect_worker import (
+    BROKER_PROPERTIES,
+    SECONDS_MAX,
+    lines_connector,
+    put_connector,
+    restart_orphaned_tasks,
+    start_worker,
+)
 from harness import client, load
 from harness.asserts import assert_same
 from harness.options import shortened
@@ -33,15 +40,20 @@ class Appender(load.Background):
 
 
 def test_each_line_is_copied_once(servers, rng):
+    def check_workers():
+        for worker in workers:
+            worker.assert_alive()
+        restart_orphaned_tasks(workers[0], "lines")
+
     def copied():
+        check_workers()
         found = {str(path): [] for path in files}
         for message in client.read_committed(cluster.bootstrap, topic):
             found[message.key().decode()].append(int(message.value()))
         return found.values()
 
     def end_offset():
-        for worker in workers:
-            worker.assert_alive()
+        check_workers()
         return client.watermarks(consumer, topic, 0)[1]
 
     def wait_for_more():
