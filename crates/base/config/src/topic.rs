@@ -106,7 +106,7 @@ settings! { Reader, Topic;
         /// For a schedule, `compact` counts as `delete`.
         pub cleanup_delete: bool = read.lists(key!(Topic, "cleanup.policy"), "delete")
             || read.is_schedule() && read.lists(key!(Topic, "cleanup.policy"), "compact"),
-        pub cleanup_compact: bool = read.lists(key!(Topic, "cleanup.policy"), "compact") && !read.is_schedule(),
+        pub cleanup_compact: bool = read.is_compacted(),
         /// `None` if the topic is no schedule.
         pub schedule: Option<Schedule> = Schedule::target_in(read.overrides).map(|target| Schedule {
             target: target.into(),
@@ -196,6 +196,10 @@ impl Reader<'_> {
     fn is_schedule(&self) -> bool {
         Schedule::target_in(self.overrides).is_some()
     }
+
+    fn is_compacted(&self) -> bool {
+        self.lists(key!(Topic, "cleanup.policy"), "compact") && !self.is_schedule()
+    }
 }
 
 impl TopicConfig {
@@ -203,6 +207,11 @@ impl TopicConfig {
     pub fn is_closed(&self) -> bool {
         const CLOSED_BELOW: u32 = 128;
         self.writer != Writer::Clients || self.max_message_bytes < CLOSED_BELOW
+    }
+
+    /// Resolves only [`TopicConfig::cleanup_compact`], which is much cheaper than [`TopicConfig::resolve`].
+    pub fn resolve_compact(overrides: &dyn Lookup, layers: &Layers<'_>) -> bool {
+        Reader { overrides, layers }.is_compacted()
     }
 
     /// Resolves the effective configuration of a topic with these overrides.

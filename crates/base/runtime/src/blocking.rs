@@ -59,6 +59,13 @@ pub fn run_as<T: Send + 'static>(
     submit(move |job| env.block(urgency, job), work)
 }
 
+/// Runs long `work` on this thread without delaying other tasks. For callers that cannot await, such as a lock's holder.
+pub fn in_place<T>(env: &dyn Env, mut work: impl FnMut() -> T) -> T {
+    let mut result = None;
+    env.block_in_place(&mut || result = Some(work()));
+    result.expect("the environment calls the work")
+}
+
 /// Passes `work` to `queue` as a job, and yields what it returns.
 pub(crate) fn submit<T: Send + 'static>(
     queue: impl FnOnce(Blocking),

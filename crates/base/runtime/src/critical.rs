@@ -7,6 +7,7 @@
 
 use std::cell::Cell;
 use std::ops::{Deref, DerefMut};
+use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 
@@ -35,7 +36,17 @@ impl<T> Critical<T> {
     }
 
     pub fn lock(&self) -> Locked<'_, T> {
-        let state = self.state.lock();
+        Locked::new(self.state.lock())
+    }
+
+    /// Returns `None` if another thread holds the lock for longer than `timeout`.
+    pub fn try_lock_for(&self, timeout: Duration) -> Option<Locked<'_, T>> {
+        self.state.try_lock_for(timeout).map(Locked::new)
+    }
+}
+
+impl<'a, T> Locked<'a, T> {
+    fn new(state: MutexGuard<'a, T>) -> Self {
         DEPTH.with(|depth| depth.set(depth.get() + 1));
         Locked { state }
     }
@@ -71,7 +82,8 @@ mod tests {
         let other = Critical::new(2);
         assert!(!is_inside());
         let first = one.lock();
-        let second = other.lock();
+        assert!(one.try_lock_for(Duration::ZERO).is_none());
+        let second = other.try_lock_for(Duration::ZERO).unwrap();
         drop(first);
         assert!(is_inside());
         drop(second);

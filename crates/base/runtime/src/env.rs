@@ -227,6 +227,11 @@ pub trait Env: Send + Sync + 'static {
     /// rely on that either way.
     fn block(&self, urgency: Urgency, work: Blocking);
 
+    /// Calls `work` once, on this thread. The thread's other tasks should go on elsewhere meanwhile.
+    fn block_in_place(&self, work: &mut dyn FnMut()) {
+        work();
+    }
+
     /// Like [`Env::block`]. Time may pass between the steps, and other work may run.
     fn block_in_steps(&self, urgency: Urgency, steps: Steps) {
         self.block(urgency, Box::new(|| steps.run()));

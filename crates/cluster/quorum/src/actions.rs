@@ -21,7 +21,7 @@ impl Quorum {
 
     /// Takes the lock, calls `step`, and starts any disk writes that result.
     pub(super) fn handle_event(&self, event: Event) {
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         self.step(&mut state, event);
         self.settle(state);
     }
@@ -81,7 +81,7 @@ impl Quorum {
         state.is_persisting = true;
         Some(Box::new(move || {
             let written = store.write_quorum_state(&persisted, &content);
-            let mut state = this.state.lock();
+            let mut state = this.lock();
             assert!(state.is_persisting, "one job at a time writes quorum-state");
             state.is_persisting = false;
             match written {
@@ -217,7 +217,7 @@ impl Quorum {
         self.tasks.spawn(async move {
             sleep.await;
             let Some(this) = this.upgrade() else { return };
-            let mut state = this.state.lock();
+            let mut state = this.lock();
             work(&this, &mut state);
             this.settle(state);
         });

@@ -84,7 +84,7 @@ impl Quorum {
 
     /// Applies or decides one more piece. Each is a job of its own, so that others get the lock in between.
     fn continue_work(&self) {
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         assert!(state.is_continuing, "one job at a time continues the long tasks");
         state.is_continuing = false;
         if state.can_apply_more() {
@@ -111,7 +111,7 @@ impl Quorum {
     }
 
     fn begin_sync(&self) -> Option<SyncJob> {
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         assert!(state.syncing, "one job at a time syncs the metadata log");
         state.dirty = false;
         state.log.begin_sync()
@@ -119,7 +119,7 @@ impl Quorum {
 
     /// Tells raft what is durable, after a sync or if there was nothing to sync. Returns whether another is due.
     fn finish_sync(&self, synced: Option<Synced>) -> bool {
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         if let Some(synced) = synced {
             if let Err(error) = state.log.finish_sync(synced) {
                 self.env.halt(&format!("metadata log cannot be synced: {error}"));

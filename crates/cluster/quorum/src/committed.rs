@@ -10,6 +10,7 @@ use chronik_metadata::cluster::{META_TOPIC, Partition};
 use chronik_metadata::image::Published;
 use chronik_metadata::records::Change;
 use chronik_records::batch::BatchIter;
+use chronik_runtime::blocking;
 use chronik_types::{Millis, NodeId, Offset, PartitionIndex};
 
 use super::batches::{corrupt, for_each_record, for_each_run, read_batches};
@@ -18,6 +19,8 @@ use super::{Quorum, State, features};
 
 /// How much of the log is applied or converted for the change feed at a time, if its batches are smaller.
 const PIECE_BYTES: usize = 256 << 10;
+/// Applying more records than this takes milliseconds, for which other tasks should not wait.
+const CHEAP_RECORDS_MAX: i64 = 1000;
 
 /// A metadata record that is committed.
 pub struct Committed {
@@ -40,7 +43,11 @@ impl Quorum {
     pub(super) fn committed(&self, state: &mut State, high_watermark: Offset) {
         state.committed = high_watermark;
         state.note_committed();
-        self.apply_more(state);
+        if high_watermark.0 - state.builder.end().0 > CHEAP_RECORDS_MAX {
+            blocking::in_place(&*self.env, || self.apply_more(state));
+        } else {
+            self.apply_more(state);
+        }
     }
 
     /// Applies the next piece of the committed log, and publishes the image.
@@ -113,7 +120,7 @@ impl Quorum {
     /// # Errors
     /// The log cannot be read.
     pub fn committed_from(&self, from: Offset, end: Offset) -> Result<(Vec<Committed>, Offset), LogError> {
-        let state = self.state.lock();
+        let state = self.lock();
         let from = from.max(state.log.start_offset());
         let end = end.min(state.builder.end());
         if from >= end {

@@ -149,7 +149,7 @@ impl Quorum {
     /// Errors: `NotController` if this node is not the active controller, or loses leadership before the commit;
     /// `KafkaStorageError` while the metadata log's disk is full; `PolicyViolation` if the records would be too large.
     pub fn ask<A: Ask>(&self, command: A) -> Answer<A> {
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         let asked = self.ask_locked(&mut state, command);
         self.settle(state);
         asked
@@ -158,7 +158,7 @@ impl Quorum {
     /// Registers a broker. Replies and errors are as for [`Quorum::ask`], plus `RequestTimedOut` while a new controller
     /// is still learning which brokers are alive.
     pub fn register(&self, command: RegisterBroker) -> Answer<RegisterBroker> {
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         let id = command.id;
         let incarnation = command.incarnation;
         if let State { controlling: Some(controlling), listeners, .. } = &mut *state {
@@ -186,7 +186,7 @@ impl Quorum {
     /// Handles a broker heartbeat; replies and errors are as for [`Quorum::ask`]. With a `failure_timeout`, the broker
     /// is fenced after that long without a heartbeat.
     pub fn heartbeat(&self, command: Heartbeat, failure_timeout: Option<Duration>) -> Answer<Heartbeat> {
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         let id = command.id;
         let epoch = command.epoch;
         let mut may_be_awaited = false;
@@ -213,7 +213,7 @@ impl Quorum {
 
     /// Takes the log ends of a heartbeat that was accepted, and runs the elections that they complete.
     pub fn report_log_ends(&self, id: NodeId, epoch: BrokerEpoch, ends: LogEnds) {
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         let session_ms = state.controller_options.session_timeout_ms;
         let Some(controlling) = &mut state.controlling else { return };
         let former = controlling.log_ends.remove(&id).filter(|former| former.epoch == epoch);
@@ -242,7 +242,7 @@ impl Quorum {
             loop {
                 let pause = {
                     let Some(this) = this.upgrade() else { return };
-                    let mut state = this.state.lock();
+                    let mut state = this.lock();
                     if state.controlling.as_ref().is_none_or(|now| now.leader.epoch() != epoch) {
                         return;
                     }
@@ -333,7 +333,7 @@ impl Quorum {
                 tracing::info!(partitions = elected.partitions, "leaders were elected");
             }
             let Some(this) = this.upgrade().filter(|_| elected.more) else { return };
-            if let Some(controlling) = &mut this.state.lock().controlling {
+            if let Some(controlling) = &mut this.lock().controlling {
                 *last(controlling) = Duration::ZERO;
             }
         });

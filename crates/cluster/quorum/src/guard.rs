@@ -43,7 +43,7 @@ impl State {
 impl Quorum {
     /// Passes a response to raft, unless it would take this node from a working quorum to a recovered one.
     pub(super) fn handle_response(&self, id: RequestId, response: RaftResponse) {
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         match response.epoch().filter(|epoch| is_recovered_since(state.raft.epoch(), *epoch)) {
             None => self.step(&mut state, Event::Response { id, response }),
             Some(_) if state.history.is_in_use => {
@@ -59,17 +59,17 @@ impl Quorum {
 
     /// Returns the history of this node's metadata log.
     pub fn history(&self) -> History {
-        self.state.lock().history.clone()
+        self.lock().history.clone()
     }
 
     /// Returns the same for a node's registration.
     pub fn encoded_history(&self) -> Name {
-        self.state.lock().history.for_request()
+        self.lock().history.for_request()
     }
 
     /// Whether this controller may register a node with that history: the node's log must be part of this one.
     pub fn continues(&self, history: Option<&str>) -> bool {
-        let state = self.state.lock();
+        let state = self.lock();
         let peer = history.and_then(History::decode).filter(|_| !chronik_types::planted!(MixHistories));
         state.relation(peer.as_ref()) == Relation::Same
             && peer.is_none_or(|peer| peer.committed <= state.raft.log_end())

@@ -195,7 +195,7 @@ impl Quorum {
         ready: &[(PartitionKey, LeaderEpoch)],
     ) -> (Vec<PartitionKey>, Duration) {
         let now = self.env.elapsed();
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         let is_registered =
             |it: &&mut ActiveController| it.state().broker(id).is_some_and(|it| it.epoch == epoch);
         let Some(ActiveController { handovers, .. }) = state.controlling.as_mut().filter(is_registered)

@@ -25,13 +25,13 @@ pub struct MetadataBatch {
 impl Quorum {
     /// The voters, as far as this node knows.
     pub fn voter_ids(&self) -> Vec<chronik_types::NodeId> {
-        self.state.lock().raft.voters().iter().map(|voter| voter.key.id).collect()
+        self.lock().raft.voters().iter().map(|voter| voter.key.id).collect()
     }
 
     /// Returns raft's state. While raft's actions are blocked on the disk, reports the role `Unattached` and the
     /// persisted epoch, leader and vote instead, because the node has not acted on the new ones yet.
     pub fn inspect(&self) -> Inspection {
-        let state = self.state.lock();
+        let state = self.lock();
         let seen = state.raft.inspect();
         if !state.is_blocked() {
             return seen;
@@ -45,7 +45,7 @@ impl Quorum {
     /// # Errors
     /// The log cannot be read.
     pub fn batches(&self, from: Offset) -> Result<Vec<MetadataBatch>, LogError> {
-        let state = self.state.lock();
+        let state = self.lock();
         let mut at = from.max(state.raft.inspect().log_start);
         let mut found = Vec::new();
         while at < state.log.end_offset() {

@@ -54,7 +54,8 @@ use chronik_client::peers::Peers;
 use chronik_log::{CheckpointJob, Log, LogError};
 use chronik_metadata::image::{ImageBuilder, MetadataImage, Published};
 use chronik_raft::{Action, Event, QuorumDescription, QuorumState, Raft, Token};
-use chronik_runtime::critical::Critical;
+use chronik_runtime::blocking;
+use chronik_runtime::critical::{Critical, Locked};
 use chronik_runtime::env::Env;
 use chronik_runtime::metrics::Metrics;
 use chronik_runtime::tasks::Tasks;
@@ -80,6 +81,8 @@ use timer::Timer;
 /// The poll interval while a stopping leader waits for the other voters to acknowledge its resignation.
 const RESIGN_POLL_INTERVAL: Duration = Duration::from_millis(5);
 const RESIGN_POLLS_MAX: u32 = 40;
+/// How long a task may wait for the quorum's lock before the other tasks of its thread are moved to another.
+const LOCK_WAIT_MAX: Duration = Duration::from_millis(5);
 /// A voter that has not caught up for this long is down or hung.
 const VOTER_BEHIND_AFTER: Duration = Duration::from_secs(10);
 
@@ -224,7 +227,7 @@ impl Quorum {
             balance_metrics: BalanceMetrics::default(),
             state: Critical::new(state),
         });
-        let mut state = quorum.state.lock();
+        let mut state = quorum.lock();
         if let Some(published) = state.builder.publish() {
             // A snapshot holds only committed state, so partitions can be opened before a leader is known.
             (state.subscriber)(published);
@@ -232,6 +235,13 @@ impl Quorum {
         quorum.execute(&mut state, actions);
         quorum.settle(state);
         Ok(quorum)
+    }
+
+    /// Locks the state. A large atomic change holds the lock for long, and the tasks that wait for it must not occupy
+    /// the threads that serve clients.
+    fn lock(&self) -> Locked<'_, State> {
+        let state = self.state.try_lock_for(LOCK_WAIT_MAX);
+        state.unwrap_or_else(|| blocking::in_place(&*self.env, || self.state.lock()))
     }
 
     /// Returns the current metadata image.
@@ -266,7 +276,7 @@ impl Quorum {
     }
 
     fn have_brokers_learned(&self, end: Offset) -> bool {
-        let state = self.state.lock();
+        let state = self.lock();
         let Some(controlling) = &state.controlling else { return true };
         let own = state.raft.key().id;
         let mut others =
@@ -280,7 +290,7 @@ impl Quorum {
 
     /// Returns the current leader, as far as this node knows. One whose log has another history does not count.
     pub fn leadership(&self) -> Leadership {
-        let state = self.state.lock();
+        let state = self.lock();
         let mut address = state.raft.leader_address();
         let is_foreign = address.take_if(|at| self.contacts.has_other_history(at)).is_some();
         Leadership {
@@ -297,35 +307,35 @@ impl Quorum {
 
     /// Whether this node is the active controller.
     pub fn is_controlling(&self) -> bool {
-        self.state.lock().controlling.is_some()
+        self.lock().controlling.is_some()
     }
 
     /// Whether this node is one of the voters, with its current directory.
     pub fn is_voter(&self) -> bool {
-        self.state.lock().raft.is_voter()
+        self.lock().raft.is_voter()
     }
 
     /// Whether the quorum consists of this node alone.
     pub fn is_only_voter(&self) -> bool {
-        self.state.lock().raft.is_only_voter()
+        self.lock().raft.is_only_voter()
     }
 
     /// Whether the image has all records that this node knows the current leader to have committed.
     pub fn is_up_to_date(&self) -> bool {
-        let state = self.state.lock();
+        let state = self.lock();
         state.controlling.is_some()
             || state.raft.leader_high_watermark().is_some_and(|mark| state.builder.image().end >= mark)
     }
 
     /// Whether the metadata log or `quorum-state` is being synced.
     pub fn is_syncing(&self) -> bool {
-        let state = self.state.lock();
+        let state = self.lock();
         state.syncing || state.is_persisting
     }
 
     /// Updates the quorum's gauges.
     pub fn measure(&self, metrics: &Metrics) {
-        let state = self.state.lock();
+        let state = self.lock();
         metrics.is_controller.set(i64::from(state.controlling.is_some()));
         metrics.controller_epoch.set(i64::from(state.raft.epoch().0));
         metrics.quorum_end.set(state.raft.log_end().0);
@@ -340,29 +350,29 @@ impl Quorum {
 
     /// Whether the metadata log or a vote waits for room on a full disk.
     pub fn waits_for_room(&self) -> bool {
-        self.state.lock().is_out_of_space()
+        self.lock().is_out_of_space()
     }
 
     /// The quorum as its leader sees it; `None` on any other node.
     pub fn describe(&self) -> Option<QuorumDescription> {
-        self.state.lock().raft.describe(self.env.elapsed())
+        self.lock().raft.describe(self.env.elapsed())
     }
 
     /// The `kraft.version` in force.
     pub fn kraft_version(&self) -> i16 {
-        self.state.lock().raft.kraft_version()
+        self.lock().raft.kraft_version()
     }
 
     /// Marks this node as shutting down, and clears the recorded contacts so that only fresh failures count.
     pub fn leave(&self) {
-        self.state.lock().is_leaving = true;
+        self.lock().is_leaving = true;
         self.contacts.forget();
     }
 
     /// Whether too few voters are reachable to form a majority. A voter counts as unreachable if the last request to it
     /// got no response.
     pub fn is_majority_unreachable(&self) -> bool {
-        let state = self.state.lock();
+        let state = self.lock();
         let voters = state.raft.voters();
         let listener = &state.controller_options.quorum_listener;
         let addresses = voters.iter().filter_map(|voter| voter.endpoints.on(listener));
@@ -373,7 +383,7 @@ impl Quorum {
     /// Shuts raft down. A leader resigns and waits briefly for the other voters to acknowledge that.
     pub async fn resign(&self) {
         let led = {
-            let mut state = self.state.lock();
+            let mut state = self.lock();
             let led = state.raft.role() == chronik_raft::Role::Leader;
             self.step(&mut state, Event::Shutdown);
             self.settle(state);
@@ -389,7 +399,7 @@ impl Quorum {
 
     /// Shuts raft down, then syncs and checkpoints the log. Returns whether both succeeded.
     pub fn stop(&self) -> bool {
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         self.step(&mut state, Event::Shutdown);
         if let Some(job) = state.log.begin_sync() {
             let synced = job.run();
@@ -405,13 +415,13 @@ impl Quorum {
     /// Writes the metadata log's indexes and epochs to shorten recovery after a crash. Returns whether that succeeded.
     /// Halts the node if the log is poisoned.
     pub fn checkpoint(&self) -> bool {
-        let job = self.state.lock().log.begin_checkpoint();
+        let job = self.lock().log.begin_checkpoint();
         let done = job.and_then(|job| match job.map(CheckpointJob::run) {
-            Some(done) => self.state.lock().log.finish_checkpoint(done).map(drop),
+            Some(done) => self.lock().log.finish_checkpoint(done).map(drop),
             None => Ok(()),
         });
         if let Err(error) = &done {
-            if self.state.lock().log.is_poisoned() {
+            if self.lock().log.is_poisoned() {
                 self.env.halt(&format!("metadata log's indexes cannot be written: {error}"));
             }
             tracing::warn!(%error, "the metadata log's indexes were not written");
@@ -422,7 +432,7 @@ impl Quorum {
     /// Returns the offset from which the next recovery must read. It is at most the high watermark, because uncommitted
     /// records may be truncated and replaced.
     pub fn recovery_point(&self) -> Offset {
-        let state = self.state.lock();
+        let state = self.lock();
         state.log.recovery_point().min(state.raft.high_watermark().unwrap_or(Offset::ZERO))
     }
 }

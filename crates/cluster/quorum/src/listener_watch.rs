@@ -109,7 +109,7 @@ impl Quorum {
         let this = self.this.clone();
         let report = move |listener| {
             let Some(this) = this.upgrade() else { return };
-            let mut state = this.state.lock();
+            let mut state = this.lock();
             let Some(watch) = state.listeners.0.get_mut(&(id, epoch)) else { return };
             if std::mem::replace(&mut watch.listener, listener) != listener {
                 this.fence_expired(&mut state);

@@ -86,7 +86,7 @@ impl ActiveController {
 impl Quorum {
     /// Handles the closing of a broker's heartbeat connection.
     pub fn detached(&self, id: NodeId, epoch: BrokerEpoch) {
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         let Some(controlling) = &mut state.controlling else { return };
         if controlling.sessions.is_valid(id, epoch, self.millis()) {
             controlling.detached.insert((id, epoch));

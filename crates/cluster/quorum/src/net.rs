@@ -51,7 +51,7 @@ impl Future for Answered {
 impl Drop for Answered {
     fn drop(&mut self) {
         if !self.is_done {
-            let mut state = self.quorum.state.lock();
+            let mut state = self.quorum.lock();
             if state.inbound.remove(&self.token).is_some() {
                 self.quorum.step(&mut state, Event::RequestGone { token: self.token });
                 self.quorum.settle(state);
@@ -119,7 +119,7 @@ impl Quorum {
 
     fn awaiting(self: &Arc<Self>, handle: impl FnOnce(&mut State, Token)) -> Answered {
         let slot = Arc::<Slot>::default();
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         let token = Token(state.next_token);
         state.next_token += 1;
         state.inbound.insert(token, Arc::clone(&slot));
@@ -197,7 +197,7 @@ impl Quorum {
                     // leader.
                     let is_leader =
                         |leader| leader == peer.id || peer.id.0 < 0 && response.error() == ErrorCode::None;
-                    this.state.lock().leader_silence.take_if(|silence| is_leader(silence.leader));
+                    this.lock().leader_silence.take_if(|silence| is_leader(silence.leader));
                     this.contacts.answered(&peer, response.error());
                     this.handle_response(id, response);
                 }

@@ -61,7 +61,7 @@ impl Quorum {
     /// Adds `step` to the silence of the leader, or of the brokers, and acts on it. To be called every
     /// [`tick_interval`].
     pub fn check_silence(&self, step: Duration, failure_timeout: Duration) {
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         if state.controlling.is_some() {
             Self::check_former_leader(&mut state, failure_timeout);
             self.check_brokers(&mut state, step);

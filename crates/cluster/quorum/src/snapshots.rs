@@ -91,7 +91,7 @@ impl Quorum {
     /// Returns true once for each snapshot beyond the log's recovery point. Until the log is checkpointed, a start
     /// after a crash reads records that the snapshot covers.
     pub fn take_checkpoint_request(&self) -> bool {
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         let Some(latest) = state.store.latest_id() else { return false };
         state.snapshots.checkpointed.replace(latest) != Some(latest)
             && latest.offset > state.log.recovery_point()
@@ -128,7 +128,7 @@ impl Quorum {
     }
 
     fn snapshot_taken(&self, id: SnapshotId, written: Result<(), LogError>) {
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         assert!(state.snapshots.is_busy, "one snapshot is taken at a time");
         state.snapshots.is_busy = false;
         let is_superseded = state.store.latest_id().is_some_and(|latest| latest.offset >= id.offset);

@@ -7,6 +7,7 @@ use std::time::Duration;
 use chronik_calls::undelete::Deleted;
 use chronik_calls::{BeginUndelete, FinishUndelete, ListDeletedTopics, PurgeDeletedTopic, Refusal};
 use chronik_metadata::cluster::{ForgetKeptTopics, Seed, Undelete};
+use chronik_runtime::blocking;
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::{Millis, TopicId};
 
@@ -72,11 +73,9 @@ pub(crate) async fn expire(cluster: Arc<Cluster>) {
         let image = cluster.image_where(|image| image.state.kept_ids().next().is_some()).await;
         let learn =
             |id| (image.state.kept_topic(id).map(|kept| (kept.deleted_at, kept.kept_ms)), env.elapsed());
-        known = image
-            .state
-            .kept_ids()
-            .map(|id| (id, known.get(&id).copied().unwrap_or_else(|| learn(id))))
-            .collect();
+        let entry = |id| (id, known.get(&id).copied().unwrap_or_else(|| learn(id)));
+        // One request may have deleted thousands of topics.
+        known = blocking::in_place(env, || image.state.kept_ids().map(entry).collect());
         drop(image);
         let kept_ms = cluster.config().undelete.kept_ms;
         let now = cluster.clocks.is_trusted(env).then(|| cluster.clocks.now(env));

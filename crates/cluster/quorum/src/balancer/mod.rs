@@ -312,7 +312,7 @@ impl Quorum {
         &self,
         work: impl FnOnce(&mut Balancer, &mut ClusterMachine) -> T,
     ) -> Result<T, ErrorCode> {
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         let ActiveController { balancer, leader, .. } =
             state.controlling.as_mut().ok_or(ErrorCode::NotController)?;
         balancer.reconfigure(leader.machine_mut(), self.env.elapsed());

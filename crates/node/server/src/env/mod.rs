@@ -292,6 +292,10 @@ impl Env for TokioEnv {
         }
     }
 
+    fn block_in_place(&self, work: &mut dyn FnMut()) {
+        tokio::task::block_in_place(work);
+    }
+
     fn block_for(&self, owner: &Owner, work: Blocking) {
         self.heavy.push_for(owner, self.computing(work));
     }

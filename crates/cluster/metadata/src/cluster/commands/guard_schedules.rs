@@ -44,9 +44,7 @@ pub(super) fn check_topic(
             _ => {}
         }
     }
-    if before
-        .is_some_and(|before| TopicConfig::resolve(before, &configuration::layers(context)).cleanup_compact)
-    {
+    if before.is_some_and(|before| TopicConfig::resolve_compact(before, &configuration::layers(context))) {
         return refuse(
             "it is compacted, and as a schedule it would lose its old records to retention; create a new topic"
                 .to_owned(),

@@ -137,7 +137,7 @@ fn describe(context: &Context<'_>, topic: &Topic) -> Option<KeptTopic> {
         name: topic.name.to_string(),
         deleted_at,
         kept_ms: UndeleteConfig::resolve(&layers).kept_ms,
-        is_compacted: chronik_config::TopicConfig::resolve(&settings, &layers).cleanup_compact,
+        is_compacted: chronik_config::TopicConfig::resolve_compact(&settings, &layers),
         // The topic's id is random, and the time tells it from a mirror's copy with the same id.
         next_id: TopicId(
             Random::new(Seed(topic.id.0.as_u128() ^ u128::from(deleted_at.0.unsigned_abs()))).id(),

@@ -11,7 +11,7 @@ use super::{Change, Context};
 use crate::cluster::{ConfigResource, configuration};
 
 fn is_compacted(context: &Context<'_>, overrides: &dyn Lookup) -> bool {
-    TopicConfig::resolve(overrides, &configuration::layers(context)).cleanup_compact
+    TopicConfig::resolve_compact(overrides, &configuration::layers(context))
 }
 
 fn set(context: &Context<'_>, topic: &str, value: Option<PastCompaction>) -> Option<Change> {

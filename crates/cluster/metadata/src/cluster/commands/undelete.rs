@@ -97,7 +97,7 @@ fn without_services(context: &Context<'_>, kept: &KeptTopic) -> (BTreeMap<String
         .filter_map(|(key, _)| settings.remove_entry(key))
         .collect();
     // The default may have changed, and a schedule is never compacted, whatever its policy says.
-    if TopicConfig::resolve(&settings, &layers).cleanup_compact != kept.is_compacted {
+    if TopicConfig::resolve_compact(&settings, &layers) != kept.is_compacted {
         settings.insert(
             "cleanup.policy".to_owned(),
             if kept.is_compacted { "compact" } else { "delete" }.to_owned(),
