@@ -1,5 +1,6 @@
 //! Executes the actions that [`chronik_raft::Raft`] returns, in order, under the quorum's lock.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use chronik_log::LogError;
@@ -29,6 +30,7 @@ impl Quorum {
     /// Executes actions in raft's order, even if executing one makes raft return more. An action that waits for the
     /// disk blocks all later ones.
     pub(super) fn execute(&self, state: &mut State, actions: Vec<Action>) {
+        self.kraft_version.store(state.raft.kraft_version(), Ordering::Release);
         let is_first = state.actions.is_empty();
         if state.is_blocked() {
             Room::drop_superseded_timers(&mut state.actions, &actions);

@@ -44,7 +44,7 @@ mod vote;
 mod warnings;
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicI16, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -82,7 +82,7 @@ use timer::Timer;
 const RESIGN_POLL_INTERVAL: Duration = Duration::from_millis(5);
 const RESIGN_POLLS_MAX: u32 = 40;
 /// How long a task may wait for the quorum's lock before the other tasks of its thread are moved to another.
-const LOCK_WAIT_MAX: Duration = Duration::from_millis(5);
+const LOCK_WAIT_MAX: Duration = Duration::from_millis(1);
 /// A voter that has not caught up for this long is down or hung.
 const VOTER_BEHIND_AFTER: Duration = Duration::from_secs(10);
 
@@ -104,6 +104,8 @@ pub struct Quorum {
     fetches: Changes,
     /// The number of raft requests in flight.
     sending: AtomicUsize,
+    /// A copy of raft's, so that a client that connects does not wait for the lock.
+    kraft_version: AtomicI16,
     contacts: Contacts,
     balance_metrics: BalanceMetrics,
     state: Critical<State>,
@@ -223,6 +225,7 @@ impl Quorum {
             images: Changes::default(),
             fetches: Changes::default(),
             sending: AtomicUsize::new(0),
+            kraft_version: AtomicI16::new(state.raft.kraft_version()),
             contacts: Contacts::default(),
             balance_metrics: BalanceMetrics::default(),
             state: Critical::new(state),
@@ -360,7 +363,7 @@ impl Quorum {
 
     /// The `kraft.version` in force.
     pub fn kraft_version(&self) -> i16 {
-        self.lock().raft.kraft_version()
+        self.kraft_version.load(Ordering::Acquire)
     }
 
     /// Marks this node as shutting down, and clears the recorded contacts so that only fresh failures count.
@@ -390,7 +393,7 @@ impl Quorum {
             led
         };
         for _ in 0..RESIGN_POLLS_MAX {
-            if !led || self.sending.load(std::sync::atomic::Ordering::Acquire) == 0 {
+            if !led || self.sending.load(Ordering::Acquire) == 0 {
                 return;
             }
             self.env.sleep(RESIGN_POLL_INTERVAL).await;

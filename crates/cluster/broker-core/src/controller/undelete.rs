@@ -16,6 +16,8 @@ use crate::cluster::Cluster;
 
 /// The interval between checks for expired topics, while any is kept.
 const INTERVAL: Duration = Duration::from_millis(500);
+/// Decoding more kept topics than this takes milliseconds, for which other tasks should not wait.
+const CHEAP_TOPICS_MAX: usize = 500;
 
 /// Adds the handlers of these calls.
 pub fn add_handlers(cluster: &Arc<Cluster>, handlers: &mut Handlers) {
@@ -74,8 +76,9 @@ pub(crate) async fn expire(cluster: Arc<Cluster>) {
         let learn =
             |id| (image.state.kept_topic(id).map(|kept| (kept.deleted_at, kept.kept_ms)), env.elapsed());
         let entry = |id| (id, known.get(&id).copied().unwrap_or_else(|| learn(id)));
-        // One request may have deleted thousands of topics.
-        known = blocking::in_place(env, || image.state.kept_ids().map(entry).collect());
+        let all = || image.state.kept_ids().map(entry).collect();
+        let is_cheap = image.state.kept_ids().nth(CHEAP_TOPICS_MAX).is_none();
+        known = if is_cheap { all() } else { blocking::in_place(env, all) };
         drop(image);
         let kept_ms = cluster.config().undelete.kept_ms;
         let now = cluster.clocks.is_trusted(env).then(|| cluster.clocks.now(env));
