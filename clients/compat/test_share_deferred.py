@@ -151,6 +151,7 @@ def test_keys_stay_in_order_while_workers_and_brokers_are_killed(servers, broker
 
 
 @pytest.mark.long
+@pytest.mark.timed
 def test_fifty_workers_on_one_partition_outrun_a_consumer_group(servers, broker, rng):
     def rate(kind, count):
         jobs = Jobs(servers, queue, processes=1, each=50, kind=kind)
