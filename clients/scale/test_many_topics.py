@@ -33,8 +33,11 @@ def test_create_and_delete(servers, kind, count):
     # On two cores, Kafka does not accept a record for each of 6,000 partitions within six minutes.
     if kind == "chronik" or not options.long:
         began = time.monotonic()
-        records = ({"topic": name, "partition": index, "value": bytes(100)} for name in names for index in range(3))
-        client.produce(cluster.bootstrap, None, records, timeout=SECONDS_MAX, **{"enable.idempotence": False})
+        # One librdkafka producer needs minutes of processor time for 10,000 topics.
+        for at in range(0, count, BATCH):
+            records = ({"topic": name, "partition": index, "value": bytes(100)}
+                       for name in names[at:at + BATCH] for index in range(3))
+            client.produce(cluster.bootstrap, None, records, timeout=SECONDS_MAX, **{"enable.idempotence": False})
         print(f"one record in each partition after {time.monotonic() - began:.1f} s")
 
     controller, began = cluster.leader(), time.monotonic()
