@@ -42,6 +42,9 @@ REPLICATED = {
     "offsets.topic.num.partitions": sized(5, 50), "transaction.state.log.num.partitions": sized(5, 50),
     "share.coordinator.state.topic.replication.factor": 3, "share.coordinator.state.topic.min.isr": 2,
 }
+# What Kafka logs as errors when it lacks processor time: a slow event, and a controller that registers too early.
+SLOW_KAFKA = re.compile(r"^.*(Exceptionally slow controller event"
+                        r"|apiKey=CONTROLLER_REGISTRATION.*\n.*NotControllerException).*$", re.MULTILINE)
 # On a saturated machine, a healthy node must not be taken for a failed one.
 SLOW_FAILURE_DETECTION = {"chronik.failure.timeout.ms": 15_000}
 
@@ -166,7 +169,8 @@ class Broker(proc.Program):
 
     def errors(self):
         """Returns the errors and panics in the log, except the expected ones."""
-        lines = re.sub(r"\x1b\[[0-9;]*m", "", self.output()).splitlines()
+        output = re.sub(r"\x1b\[[0-9;]*m", "", self.output())
+        lines = (SLOW_KAFKA.sub("", output) if self.kind == "kafka" else output).splitlines()
         return [line for line in lines if re.search(r"\b(ERROR|FATAL)\b|panicked at", line)
                 and not any(text in line for text in self.expected_errors)]
 
