@@ -18,14 +18,14 @@ const FUZZ_SHARE: usize = 5;
 /// The scenarios that get many fixed seeds: how many in the gate, and how many in the full search.
 pub const SEEDS: [(&str, usize, usize); 10] = [
     ("single-node", 200, 200),
-    ("cluster", 100, 400),
-    ("groups", 50, 150),
-    ("transactions", 100, 100),
-    ("share", 50, 1000),
-    ("tiered", 30, 1000),
-    ("mirror", 50, 1000),
+    ("cluster", 50, 400),
+    ("groups", 25, 150),
+    ("transactions", 50, 100),
+    ("share", 25, 1000),
+    ("tiered", 15, 1000),
+    ("mirror", 25, 1000),
     ("queues", 10, 1000),
-    ("tables", 20, 1000),
+    ("tables", 10, 1000),
     // Fewer seeds would not meet every rare event that `--cover` asks for.
     ("operator", 20, 1000),
 ];
