@@ -114,6 +114,13 @@ def test_a_truncation_reaches_all_partitions_in_any_order(node):
     assert (table.rows("id"), table.warnings()) == ([(6,), (7,), (8,)], [])
 
 
+def test_a_wider_key_in_two_partitions_is_warned_of(node):
+    table = Table(node, 2, DEBEZIUM)
+    table.commit(event(1, 1, "c", 1, body="old"))
+    table.commit(event(2, 1, "u", 1, "int64", body="new"), event(3, 0, "u", 1, "int64", body="newest"))
+    assert table.warnings() == ["key partitions"]
+
+
 def test_a_wider_key_finds_its_row_in_another_partition(node):
     table = Table(node, 2, DEBEZIUM)
     table.commit(*(event(id_, 1, "c", id_, body="old") for id_ in (1, 2, 3)),

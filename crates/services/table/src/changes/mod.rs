@@ -50,7 +50,8 @@ pub struct Changes {
     departures: BTreeMap<(Key, EventTime), usize>,
     purge: Purge,
     warnings: BTreeSet<Warning>,
-    encoding_changes: usize,
+    /// The positions in `records` at which the keys' encoding changes.
+    encoding_changes: Vec<usize>,
     size_bytes: usize,
 }
 
@@ -121,7 +122,7 @@ impl Changes {
             departures: BTreeMap::new(),
             purge: Purge::default(),
             warnings: has_grown.then_some(Warning::PartitionsAdded).into_iter().collect(),
-            encoding_changes: 0,
+            encoding_changes: Vec::new(),
             size_bytes: 0,
         }
     }
@@ -146,7 +147,7 @@ impl Changes {
             && self.state.key_encoding != Some(encoding)
         {
             let held = Held { timestamp_ms: record.timestamp.0, encoding };
-            if self.state.partitions > 1 && self.encoding_changes < ENCODING_CHANGES_MAX {
+            if self.state.partitions > 1 && self.encoding_changes.len() < ENCODING_CHANGES_MAX {
                 return Ok(Err(held));
             }
             self.admit(held);
@@ -197,7 +198,7 @@ impl Changes {
     pub fn admit(&mut self, held: Held) {
         self.state.keys_move |= self.state.key_encoding.replace(held.encoding).is_some();
         self.state.newest_former_ms = self.state.newest_ms;
-        self.encoding_changes += 1;
+        self.encoding_changes.push(self.records.len());
     }
 
     /// Deletes the rows of a partition from an offset on. The round must read no more of that partition.
@@ -284,6 +285,13 @@ impl Changes {
         Some((self.records[at].partition, self.records[at].row?))
     }
 
+    /// Whether two records are in different partitions, and no change of the encoding tells which is the later.
+    fn are_unordered(&self, one: usize, other: usize) -> bool {
+        let changes_before = |at| self.encoding_changes.partition_point(|change| *change <= at);
+        self.records[one].partition != self.records[other].partition
+            && changes_before(one) == changes_before(other)
+    }
+
     /// Ends the round, and gives `progress` its state and its warnings.
     pub fn finish(mut self, progress: &mut Progress) -> Effects {
         let mut order: Vec<_> = (0..self.records.len()).collect();
@@ -304,6 +312,7 @@ impl Changes {
             let own = self.records[last];
             effects.deleted.extend(own.row.is_none().then_some(key));
             if neighbour.replace(own).is_some_and(|other| other.key == key && other.row.or(own.row).is_some())
+                || same.windows(2).any(|pair| self.are_unordered(pair[0], pair[1]))
             {
                 progress.warn_of(Warning::KeyInTwoPartitions);
             }

@@ -97,7 +97,7 @@ impl Warning {
         let (subject, text) = match self {
             Warning::KeyInTwoPartitions => (
                 "key partitions",
-                "some keys have records in two partitions, between which there is no order, and keep a row in each",
+                "some keys have records in two partitions, between which there is no order, so their rows may be wrong",
             ),
             Warning::PartitionsAdded => (
                 "added partitions",
