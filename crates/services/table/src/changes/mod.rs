@@ -285,11 +285,15 @@ impl Changes {
         Some((self.records[at].partition, self.records[at].row?))
     }
 
-    /// Whether two records are in different partitions, and no change of the encoding tells which is the later.
-    fn are_unordered(&self, one: usize, other: usize) -> bool {
+    /// Whether the row of a key depends on the order in which the partitions were read. `same` has the positions of
+    /// its records, ascending. A change of the encoding orders those before it and after it.
+    fn depends_on_order(&self, same: &[usize]) -> bool {
         let changes_before = |at| self.encoding_changes.partition_point(|change| *change <= at);
-        self.records[one].partition != self.records[other].partition
-            && changes_before(one) == changes_before(other)
+        let are_unordered = |pair: &[usize]| {
+            self.records[pair[0]].partition != self.records[pair[1]].partition
+                && changes_before(pair[0]) == changes_before(pair[1])
+        };
+        same.windows(2).any(are_unordered) && same.iter().any(|at| self.records[*at].row.is_some())
     }
 
     /// Ends the round, and gives `progress` its state and its warnings.
@@ -312,7 +316,7 @@ impl Changes {
             let own = self.records[last];
             effects.deleted.extend(own.row.is_none().then_some(key));
             if neighbour.replace(own).is_some_and(|other| other.key == key && other.row.or(own.row).is_some())
-                || same.windows(2).any(|pair| self.are_unordered(pair[0], pair[1]))
+                || self.depends_on_order(same)
             {
                 progress.warn_of(Warning::KeyInTwoPartitions);
             }
