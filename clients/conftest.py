@@ -15,7 +15,7 @@ import pytest
 pytest.register_assert_rewrite("harness", "auth", "compat", "distance", "faults", "kubernetes", "migration", "mirror",
                                "scale", "schemas", "ship", "soak", "tables", "tiered", "volumes")
 
-from harness import install, proc  # noqa: E402
+from harness import install, proc, search_only  # noqa: E402
 from harness.options import options, shortened, sized  # noqa: E402
 
 # Parallel runs start these suites first, so that no worker ends long after the others.
@@ -35,7 +35,7 @@ def pytest_addoption(parser):
     parser.addoption("--gate", choices=("shared", "timed"), help="one part of the long form, as the gate runs it")
     parser.addoption("--suites", action="store_true", help="only print the names of the selected suites")
     parser.addoption("--broker", default="chronik", help="chronik, kafka or HOST:PORT")
-    parser.addoption("--seed", type=int, help="seed of all random choices (default: 1, random in the long form)")
+    parser.addoption("--seed", type=int, help="seed of all random choices (default: 1, random in a full long form)")
     parser.addoption("--keep", action="store_true", help="keep the brokers' directories")
     group = parser.getgroup("partitions", "the suites partitions and million-partitions; lists are separated by commas")
     group.addoption("--partitions", help="numbers of partitions")
@@ -54,7 +54,7 @@ def pytest_configure(config):
         raise pytest.UsageError("--broker must be chronik, kafka or HOST:PORT")
     if not hasattr(config, "workerinput"):
         # Workers inherit the environment, so they share the seed and do not build again.
-        seed = sized(1, random.randrange(1 << 32)) if chosen.seed is None else chosen.seed
+        seed = sized(1, shortened(random.randrange(1 << 32), 1)) if chosen.seed is None else chosen.seed
         os.environ["CHRONIK_SEED"] = str(seed)
         builds_its_own = all("/ship" in path or "/soak" in path for path in config.args)
         if options.kind == "chronik" and not chosen.collectonly and not builds_its_own:
@@ -68,13 +68,22 @@ def pytest_report_header():
     return f"broker {options.remote or options.kind}, {sized('short', 'long')} form, seed {options.seed}"
 
 
+@pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config, items):
+    def is_in_gate(item, markers):
+        return (item not in left_to_search and "benchmark" not in markers
+                and ("timed" in markers) == (config.option.gate == "timed"))
+
     def is_selected(item):
         markers = {marker.name for marker in item.iter_markers()}
-        if options.gate and ("benchmark" in markers or ("timed" in markers) != (config.option.gate == "timed")):
+        if options.gate and not is_in_gate(item, markers):
             return False
         return (options.long or "long" not in markers) and (options.kind == "chronik" or "chronik_only" not in markers)
 
+    # This comes before `-m search` is evaluated.
+    left_to_search = {item for item in items if search_only.is_listed(suite_name(item.nodeid), item.name)}
+    for item in left_to_search:
+        item.add_marker(pytest.mark.search)
     config.hook.pytest_deselected(items=[item for item in items if not is_selected(item)])
     rank = {name: at for at, name in enumerate(sized(SLOWEST_FIRST, LONG_SLOWEST_FIRST))}
     items[:] = sorted(filter(is_selected, items), key=lambda item: rank.get(suite_name(item.nodeid), len(rank)))

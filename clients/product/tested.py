@@ -11,7 +11,7 @@ CLIENTS = install.ROOT / "clients"
 HEAD = """# Tested clients and tools
 
 This page is generated from the test suites. Each program runs unmodified, in the version shown, and its name links to
-a test. Those marked * run only before a release, and the others in CI too.
+a test. Those marked * run only before a release or each night, and the others in CI too.
 [What has never been tried](../use/untried.md) has its own page.
 """
 TAIL = """## Faults of clients

@@ -1,6 +1,6 @@
 //! `cargo xtask search`: looks for new faults, with fresh seeds of the simulator and with the fuzz targets.
 //!
-//! `--full` adds the checks that are the better the longer they run. CI and the gate have a short form of each.
+//! `--full` adds the checks that are the better the longer they run, and those for which the gate has no time.
 
 use std::time::UNIX_EPOCH;
 
@@ -35,8 +35,8 @@ pub struct Options {
     /// How long the fresh seeds and the fuzz targets run together, without the time of the builds; 150 with --full
     #[arg(long, default_value_t = 60, default_value_if("full", "true", "150"))]
     minutes: usize,
-    /// Also run thousands of fixed seeds, all planted faults, more cases of the property tests, and real clients under
-    /// faults at full length; this adds many hours
+    /// Also run thousands of fixed seeds, all planted faults, more cases of the property tests, the portable forms, and
+    /// the suites that the gate shortens or leaves out; this adds many hours
     #[arg(long)]
     full: bool,
     #[command(flatten)]
@@ -61,9 +61,22 @@ pub fn run(options: &Options) -> Result<()> {
         steps.push(Step::new("seeds", &format!("{SIMULATOR} --seeds 30 --from 500")));
         steps.push(Step::new("planted", &format!("{SIMULATOR} --find-planted")));
         steps.extend(properties());
-        steps.push(Step::new("clients", "clients/run all -m search"));
+        steps.extend(other_builds());
+        // Together they would take longer than a job on GitHub may.
+        steps.push(Step::new("faults", "clients/run faults -m search"));
+        steps.push(Step::new("clients", "clients/run all -m search --ignore=clients/faults"));
     }
     run_all(&options.selection.choose(steps)?.unwrap_or_default(), repo.root())
+}
+
+/// Tests the forms of the code that no release for Linux has. Each needs a build of its own.
+fn other_builds() -> [Step; 3] {
+    let threads = "cargo test --package chronik-log --lib --target-dir target/shuttle tests::threads";
+    [
+        Step::new("portable", "cargo test --workspace --features portable"),
+        Step::new("portable", "cargo xtask check-macos --workspace"),
+        Step::new("threads", threads).env("RUSTFLAGS", "--cfg shuttle"),
+    ]
 }
 
 /// Runs the property tests with a seed that no run has had. The step's command line shows it.

@@ -3,8 +3,8 @@
 //! A step has one or more *units*, such as the seeds of a scenario or one client suite. Each unit's output goes to a
 //! file, and its outcome to [the record](record), so a later run on the same commit goes on where this one stopped.
 //!
-//! The release is built first, and all suites test its binary. They run [side by side](load), and
-//! the seeds beside them at the lowest priority. The tests that assert tight times follow, one suite at a time.
+//! The release is built first, and all suites test its binary. They run [side by side](load), and the
+//! simulations beside them at the lowest priority. The tests that assert tight times follow, one suite at a time.
 
 mod load;
 mod record;
@@ -43,8 +43,6 @@ pub struct Options {
 /// Names the binary that the suites test. If the user sets it, no release is built for them.
 const BINARY: &str = "CHRONIK_BIN";
 const PACKAGE: &str = "package";
-/// These steps hold cargo's lock, which some suites need, so they run before those.
-const BUILDS: [&str; 4] = [PACKAGE, "portable", "scale", "macos"];
 const SHARED: &str = "shared";
 const TIMED: &str = "timed";
 
@@ -54,14 +52,7 @@ fn units(root: &Path, folder: &Path) -> Result<Vec<Step>> {
         ["release", "chronik", "xtask"].map(|name| folder.join(name).to_string_lossy().into_owned());
     let mut units = vec![
         Step::new(PACKAGE, "cargo xtask release --out").argument(&release),
-        Step::new("portable", "cargo test --workspace --features portable"),
         Step::new("scale", &format!("{OPTIMIZED_TESTS} work_follows")).env("SCALE_PARTITIONS", "50000"),
-        Step::new("macos", "cargo xtask check-macos --workspace"),
-        Step::new(
-            "threads",
-            "cargo test --package chronik-log --lib --target-dir target/shuttle tests::threads",
-        )
-        .env("RUSTFLAGS", "--cfg shuttle"),
         Step::new("site", "cargo xtask site"),
     ];
     units.extend(
@@ -116,9 +107,9 @@ pub fn run(options: &Options) -> Result<()> {
         open.extend(run.outcome(unit)?.is_none_or(|outcome| !outcome.passed).then_some(unit));
     }
     let named = |name| open.iter().copied().filter(move |unit| unit.name == name);
-    BUILDS.into_iter().flat_map(named).try_for_each(|unit| run.begin(unit, Priority::Normal))?;
+    named(PACKAGE).try_for_each(|unit| run.begin(unit, Priority::Normal))?;
     std::thread::scope(|scope| {
-        let mut others = open.iter().filter(|unit| !BUILDS.contains(&unit.name) && !unit.is_suite());
+        let mut others = open.iter().filter(|unit| unit.name != PACKAGE && !unit.is_suite());
         let run = &run;
         let aside = scope.spawn(move || others.try_for_each(|unit| run.begin(unit, Priority::Lowest)));
         let suites = load::side_by_side(named(SHARED).take_while(|_| !run.is_over()), &|unit| {
