@@ -80,10 +80,11 @@ def pytest_collection_modifyitems(config, items):
             return False
         return (options.long or "long" not in markers) and (options.kind == "chronik" or "chronik_only" not in markers)
 
-    # This comes before `-m search` is evaluated.
     left_to_search = {item for item in items if search_only.is_listed(suite_name(item.nodeid), item.name)}
-    for item in left_to_search:
-        item.add_marker(pytest.mark.search)
+    # This comes before `-m search` is evaluated. Only the search gives `rng` fresh seeds.
+    for item in items:
+        if item in left_to_search or ("rng" in item.fixturenames and not item.get_closest_marker("benchmark")):
+            item.add_marker(pytest.mark.search)
     config.hook.pytest_deselected(items=[item for item in items if not is_selected(item)])
     rank = {name: at for at, name in enumerate(sized(SLOWEST_FIRST, LONG_SLOWEST_FIRST))}
     items[:] = sorted(filter(is_selected, items), key=lambda item: rank.get(suite_name(item.nodeid), len(rank)))

@@ -16,10 +16,11 @@ jobs:
       matrix:
         step: [fresh, fuzz, seeds, planted, properties, portable, threads, faults, clients]
     runs-on: ubuntu-24.04
-    # The suites install Debian's packages, and make network namespaces and loop devices.
+    # The suites install Debian's packages, and make network namespaces and loop devices. Their overlay mounts need
+    # a /tmp that is no overlay itself.
     container:
       image: mambaorg/micromamba:2-debian12-slim
-      options: --user root --privileged --init --volume /dev:/dev
+      options: --user root --privileged --init --volume /dev:/dev --volume /tmp
     timeout-minutes: 360
     steps:
       - name: Install Git

@@ -13,11 +13,11 @@ import sys
 import pytest
 
 from harness import install, stores
-from harness.options import options, shortened
+from harness.options import options
 
-pytestmark = [pytest.mark.long, pytest.mark.chronik_only, pytest.mark.search]
+pytestmark = [pytest.mark.long, pytest.mark.chronik_only]
 
-SECONDS = int(os.environ.get("CHRONIK_OPERATOR_SECONDS", shortened(900, 90)))
+SECONDS = int(os.environ.get("CHRONIK_OPERATOR_SECONDS", 900))
 # The first line of each script, and whether its store is S3.
 CLUSTERS = {
     "static": ("voter+broker voter+broker voter+broker chronik.tier.upload.interval.ms=1500", True),

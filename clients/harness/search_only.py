@@ -19,7 +19,6 @@ SEARCH_ONLY = {
     "streams": "kafkas_own_eos_test",
     # The same steps with another release of Kafka, another client or another file. The gate has at least one of each.
     "format": r"3\.7\.2|3\.9\.1",
-    "live-takeover-kafka3": "",
     "mirror-changes": r"1\.1\.1|2\.8\.2",
     "mirror-cutover": r"3\.9\.1",
     "mirror-sources": r"\[(2\.8|3\.9)]",

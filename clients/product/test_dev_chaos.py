@@ -21,7 +21,7 @@ from harness.marks import short_form
 from harness.options import options
 from harness.tools import chronik
 
-pytestmark = pytest.mark.chronik_only
+pytestmark = [pytest.mark.chronik_only, pytest.mark.search]
 PAGE = install.ROOT / "docs/use/chaos.md"
 FAULTY, FIXED = "A shop with the usual bugs", "The shop, fixed"
 STORED, CHARGED = "test_each_order_is_stored_once", "test_each_order_is_charged_once"

@@ -12,12 +12,11 @@ import time
 import pytest
 
 from harness import client, load, proc, tools
-from harness.options import shortened
 from volumes.devices import Spec, cluster_on_devices, metrics
 
 pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.chronik_only, pytest.mark.timed, pytest.mark.search]
 
-REST_SECONDS = int(os.environ.get("CHRONIK_REST_SECONDS", shortened(600, 40)))
+REST_SECONDS = int(os.environ.get("CHRONIK_REST_SECONDS", 600))
 WINDOW_SECONDS = 20
 RACKS = dict(enumerate("abcabc", 1))
 # Each partition's replicas, and its share of the records.

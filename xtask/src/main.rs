@@ -42,7 +42,7 @@ enum Command {
     Tidy,
     /// Run all that CI runs, in order, and print how long each step took
     Ci(ci::Options),
-    /// Run what must pass on the commit of a release, beyond CI: the shipped binary with all suites, and more seeds
+    /// Run what must pass on the commit of a release, beyond CI: the shipped binary with real clients, and more seeds
     Gate(gate::Options),
     /// Check licences, sources and known vulnerabilities of the dependencies
     Deny,

@@ -1,7 +1,7 @@
 //! The journal under threads that `shuttle` switches at every lock and every operation of the disk, which the simulator
 //! cannot do within a step. Two logs are changed, synced and journaled at once, and then the power fails.
 //!
-//! `--cfg shuttle` replaces the locks of the whole crate, so no other test can run in that build. The gate's step
+//! `--cfg shuttle` replaces the locks of the whole crate, so no other test can run in that build. The search's step
 //! `threads` has the command.
 
 use std::panic::catch_unwind;
