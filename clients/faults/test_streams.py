@@ -2,6 +2,7 @@
 
 import os
 import re
+import signal
 import subprocess
 import time
 
@@ -56,6 +57,20 @@ class WordCount:
             return is_stable and len(zones(group, "standby_tasks")) == 4 and group
 
         return self.judge.wait_until("the group is stable", stable, every=0.5)
+
+    def stop_between_commits(self, broker):
+        """Stops the only broker. Kafka 4.4 can complete a transaction without its markers while it shuts down."""
+        def is_ending():
+            states = ["PrepareCommit", "PrepareAbort"]
+            return Connection(self.bootstrap).call("ListTransactions", 0, state_filters=states)["transaction_states"]
+
+        paused = self.instances if broker.kind == "kafka" else []
+        for instance in paused:
+            instance.process.send_signal(signal.SIGSTOP)
+        wait_until("no transaction is ending", lambda: not paused or not is_ending())
+        broker.stop()
+        for instance in paused:
+            instance.process.send_signal(signal.SIGCONT)
 
     def verify(self):
         self.judge.assert_alive()
@@ -140,7 +155,7 @@ def test_kafka_and_chronik_continue_each_others_streams_groups(servers):
             broker.tools.shows("streams-groups --describe --group words --topology", "KSTREAM-AGGREGATE")
         left = wait_until("the quiet group is stable", quiet)
         if turn < 3:
-            broker.stop()
+            count.stop_between_commits(broker)
     print(count.verify())
 
 
