@@ -27,6 +27,7 @@ SEARCH_ONLY = {
     "zones": "franz-go|sarama",
     # Tables, which are a preview.
     "table-debezium": "",
+    "table-faults": r"\[outside]",
     "table-model": r"-\d\d]",
     "table-readers": "Polars|Daft|ClickHouse|Spark",
     "table-scale": "",
