@@ -137,7 +137,7 @@ def test_spring_boot_needs_no_setting_under_chronik_dev(servers, packages):
 
 
 @pytest.mark.long
-@pytest.mark.timed
+@pytest.mark.benchmark
 def test_first_record_takes_a_third_of_the_time_of_embedded_kafka(packages, tmp_path):
     [jar] = packages.glob("chronik-junit-*.jar")
     path = f"{tmp_path}:{jar}:{install.jars('embedded-kafka')}/*"
