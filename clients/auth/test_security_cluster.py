@@ -9,7 +9,7 @@ from confluent_kafka import Producer
 
 from auth import scram
 from auth.provider import CLIENT, SCOPE, SECRET, Endpoint, Provider
-from harness import client, load, proc, transactions
+from harness import client, load, proc, protocol, transactions
 from harness.asserts import assert_contains
 from harness.brokers import NODES, STORES, write_properties
 from harness.options import options, shortened, sized
@@ -18,6 +18,9 @@ from harness.tools import chronik
 pytestmark = pytest.mark.search
 PACKAGE = "org.apache.kafka.common.security"
 USER = 'username="node" password="nodes"'
+OPEN_AUTHORIZER = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+                   "allow.everyone.if.no.acl.found": "true"}
+CLUSTER_AUTHORIZATION_FAILED, NOT_CONTROLLER = 31, 41
 
 
 def start_load(servers, cluster):
@@ -188,3 +191,30 @@ def test_nodes_log_in_with_oauthbearer_and_outlive_their_tokens(servers):
     endpoint.outages = 2
     assert topic in list_topics(SECRET, 0)
     assert_contains(list_topics("wrong", 1), endpoint.url, "401")
+
+
+@pytest.mark.chronik_only
+def test_a_controller_that_has_not_read_the_acls_lets_brokers_ask_again(servers):
+    alone = servers.cluster(OPEN_AUTHORIZER | {
+        "super.users": "User:node", "sasl.enabled.mechanisms": "PLAIN", "sasl.mechanism.controller.protocol": "PLAIN",
+        "listener.name.controller.plain.sasl.jaas.config":
+            f'{PACKAGE}.plain.PlainLoginModule required {USER} user_broker="broker";',
+    }, listeners={"CONTROLLER": "SASL_PLAINTEXT"}, controllers=(8, 9), brokers=()).nodes[9].start()
+    connection = protocol.Connection(alone.address("CONTROLLER"), "broker")
+    for name in ("BrokerRegistration", "BrokerHeartbeat", "AllocateProducerIds", "Envelope"):
+        assert connection.call(name, 0)["error_code"] == NOT_CONTROLLER, name
+    assert connection.call("Vote", 0)["error_code"] == CLUSTER_AUTHORIZATION_FAILED
+
+
+@pytest.mark.chronik_only
+def test_a_broker_waits_for_the_right_to_register(servers):
+    cluster = servers.cluster(OPEN_AUTHORIZER, controllers=(9,), brokers=(1,)).start()
+    broker, controller = cluster.nodes[1], cluster.nodes[9]
+    cluster.kill()
+    controller.properties["allow.everyone.if.no.acl.found"] = "false"
+    controller.start()
+    broker.launch().wait_until("it says why it waits", lambda: "CLUSTER_AUTHORIZATION_FAILED" in broker.output())
+    controller.kill()
+    controller.properties["super.users"] = "User:ANONYMOUS"
+    controller.start()
+    broker.wait_ready()

@@ -112,6 +112,12 @@ class Site:
         self.check()
 
 
+def retention_ms(broker, topic):
+    wanted = {"resource_type": 2, "resource_name": topic, "configuration_keys": ["retention.ms"]}
+    [result] = client.ask_any(broker.bootstrap, "DescribeConfigs", 1, resources=[wanted])["results"]
+    return result["configs"][0]["value"]
+
+
 @pytest.mark.parametrize("dynamic", short_form([True, False], True))
 def test_two_of_three_controllers_are_lost(servers, dynamic):
     site = Site(servers, dynamic=dynamic).start()
@@ -152,6 +158,8 @@ def test_all_controllers_are_lost_and_one_broker(servers):
     site.await_elections()
     site.check()
     site.run("chronik topic alter orders --set retention.ms=1 --yes")
+    for id_ in (1, 2):
+        proc.wait_until("the broker knows the setting", lambda: retention_ms(site.nodes[id_], "orders") == "1")
     assert_contains(site.follow("--confirm", expect="failure"), "Retention may then delete about 40 records")
     site.check()
     site.run("chronik topic alter orders --set cleanup.policy=compact --yes")

@@ -37,7 +37,7 @@ impl Coordinators {
     /// is discarded, which only skips ids.
     ///
     /// # Errors
-    /// `COORDINATOR_LOAD_IN_PROGRESS` while no controller is available, so that the client retries.
+    /// `COORDINATOR_LOAD_IN_PROGRESS` while no controller gives a block, so that the client retries.
     pub async fn next_producer_id(&self) -> Result<ProducerId, ErrorCode> {
         loop {
             let lowest = self.cluster.config.load().transactions.producer_id_min;
@@ -50,14 +50,12 @@ impl Coordinators {
             };
             let answer = self.cluster.ask_controller(Purpose::Forwarding, TIMEOUT, request).await;
             let answer = answer.map_err(|_| ErrorCode::CoordinatorLoadInProgress)?;
-            let first = match answer.error_code {
-                ErrorCode::None => answer.producer_id_start,
-                // The controller or the broker epoch is changing: let the client retry.
-                ErrorCode::NotController | ErrorCode::StaleBrokerEpoch => {
-                    return Err(ErrorCode::CoordinatorLoadInProgress);
-                }
-                code => return Err(code),
-            };
+            // The error is about this broker's request. A producer would take it for its own, and give up.
+            if answer.error_code != ErrorCode::None {
+                tracing::debug!(code = %answer.error_code, "the controller gave no producer ids");
+                return Err(ErrorCode::CoordinatorLoadInProgress);
+            }
+            let first = answer.producer_id_start;
             // A Kafka controller does not know the limit, and asking it again would not help.
             if first < lowest {
                 return Ok(first);

@@ -60,7 +60,7 @@ enum Attempt {
     Again(String),
     /// Another process still has a session for this node id.
     Duplicate,
-    /// The controller rejected the registration permanently.
+    /// The broker's own directories are wrong, so no retry can succeed.
     Refused(String),
 }
 
@@ -180,15 +180,18 @@ impl Lifecycle {
                 Ok(())
             }
             ErrorCode::DuplicateBrokerRegistration => Err(Attempt::Duplicate),
-            code if code.is_retriable() || code == ErrorCode::NotController => {
-                Err(Attempt::Again(code.to_string()))
+            code @ (ErrorCode::InconsistentClusterId | ErrorCode::InvalidRegistration) => {
+                Err(Attempt::Refused(code.to_string()))
             }
+            code @ ErrorCode::ClusterAuthorizationFailed => Err(Attempt::Again(format!(
+                "{code}: add this broker's principal to the controllers' super.users"
+            ))),
             // The response does not name the feature. The quorum does, and halts the node, when it reads the level.
             code @ ErrorCode::UnsupportedVersion => Err(Attempt::Again(format!(
                 "{code}: the cluster has a feature level that this node does not support (`chronik cluster \
                  features` shows the levels), or a compacted topic that needs tiered storage on every broker"
             ))),
-            code => Err(Attempt::Refused(code.to_string())),
+            code => Err(Attempt::Again(code.to_string())),
         }
     }
 

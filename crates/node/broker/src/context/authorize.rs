@@ -3,6 +3,9 @@
 //! If the API table lists a cluster permission for an API, it is checked before the handler runs. The handler
 //! authorizes everything else: each topic, group or other resource that it touches. Without `authorizer.class.name`
 //! everything is allowed. Denials are logged, with a rate limit.
+//!
+//! A controller that has not read the ACLs yet serves only super users. Others get `NOT_CONTROLLER` instead of a
+//! denial, which they would take for final.
 
 use chronik_broker_core::calls::Caller;
 use chronik_calls::{Arguments, Refusal, Right, Row};
@@ -14,7 +17,7 @@ use chronik_security::Principal;
 use chronik_security::acl::{self, Action, Reason, Requester, Verdict};
 use chronik_types::ErrorCode;
 use chronik_types::acl::{Operation, ResourceType};
-use chronik_wire::TopicKey;
+use chronik_wire::{ApiKey, Listener, TopicKey};
 
 use super::RequestContext;
 
@@ -149,6 +152,9 @@ impl RequestContext {
         if verdict.is_allowed {
             return Ok(());
         }
+        if verdict.because == Reason::NotLoaded && self.can_ask_again() {
+            return Err(ErrorCode::NotController);
+        }
         if let Some(left_out) = self.shared.refusals.take(self.cluster().env.elapsed()) {
             tracing::info!(
                 principal = %bounded(&self.principal), address = %self.address, %operation, %resource,
@@ -158,6 +164,17 @@ impl RequestContext {
         }
         self.audit(Act::Refused { operation, resource, name, because: &verdict.because });
         Err(refusal(resource))
+    }
+
+    /// Whether the sender looks for the active controller after `NOT_CONTROLLER`. Raft has no such error, and repeats
+    /// its requests after a denial too.
+    fn can_ask_again(&self) -> bool {
+        use ApiKey::{BeginQuorumEpoch, EndQuorumEpoch, Fetch, FetchSnapshot, UpdateRaftVoter, Vote};
+        self.client.peer.listener == Listener::Controller
+            && !matches!(
+                self.header.api,
+                Vote | BeginQuorumEpoch | EndQuorumEpoch | Fetch | FetchSnapshot | UpdateRaftVoter
+            )
     }
 
     /// Authorizes an operation on the cluster.

@@ -506,8 +506,7 @@ fn too_many_changes_are_refused_in_versions_with_that_error() {
 
 #[test]
 fn a_controller_that_does_not_know_the_acls_yet_serves_only_super_users() {
-    for (super_users, code) in
-        [("User:node", ErrorCode::ClusterAuthorizationFailed), ("User:ANONYMOUS", ErrorCode::None)]
+    for (super_users, code) in [("User:node", ErrorCode::NotController), ("User:ANONYMOUS", ErrorCode::None)]
     {
         let set = [
             ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
