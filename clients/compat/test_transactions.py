@@ -7,7 +7,7 @@ import time
 import pytest
 from confluent_kafka import KafkaException, Producer, TopicPartition
 
-from harness import client, install, proc, transactions
+from harness import client, install, proc, protocol, transactions
 from harness.asserts import assert_contains, assert_same
 from harness.brokers import REPLICATED
 from harness.client import create_topic, read_committed, unique
@@ -149,6 +149,27 @@ def test_chronik_command_explains_and_aborts_transactions(servers):
     transaction(*advice[1].split())
     assert "no open transaction" in transaction("why", topic)
     assert list(read_committed(broker.bootstrap, topic)) == []
+
+
+def test_chronik_command_does_not_abort_what_may_be_committed(servers):
+    broker = servers.broker({"transaction.partition.verification.enable": "false"}).start()
+    topic, connection = create_topic(broker.bootstrap, "unmarked", 2), protocol.Connection(broker.bootstrap)
+    transactions.retry(open_transaction(broker.bootstrap, topic).commit_transaction)
+
+    def completed():
+        [state] = connection.call("DescribeTransactions", 0, transactional_ids=[topic])["transaction_states"]
+        return state["transaction_state"] == "CompleteCommit" and state
+
+    # The second partition then looks as if the commit's marker had been lost.
+    state, is_transactional = proc.wait_until("the commit is complete", completed), 0x10
+    records = protocol.batch([(None, b"unmarked")], int(time.time() * 1000),
+                             (state["producer_id"], state["producer_epoch"], 0), is_transactional)
+    connection.call("Produce", 3, transactional_id=topic, acks=-1, timeout_ms=60_000,
+                    topic_data=[{"name": topic, "partition_data": [{"index": 1, "records": records}]}])
+    abort = ("transaction", "abort", "--partition", f"{topic}-1", "--start-offset", 0, "-b", broker.bootstrap)
+    assert_contains(chronik("transaction", "why", "-b", broker.bootstrap), f"{topic} may have committed it")
+    assert_contains(chronik(*abort, expect="failure"), "was committed", "read_uncommitted", "--force")
+    assert_contains(chronik(*abort, "--force"), "warning", "aborted")
 
 
 @pytest.mark.long

@@ -14,6 +14,7 @@ use crate::{Client, CoordinatorType, Error, OpenTransaction, Topic};
 
 /// The state of an open transaction, which blocks `read_committed` consumers.
 pub const ONGOING: &str = "Ongoing";
+const COMPLETE_COMMIT: &str = "CompleteCommit";
 const STATE_TOPIC: &str = "__transaction_state";
 
 /// A transactional id as returned by ListTransactions.
@@ -29,6 +30,9 @@ pub struct Open {
     pub at: OpenTransaction,
     /// The transaction's state at its coordinator; `None` if it is hanging.
     pub coordinated: Option<Rc<TransactionState>>,
+    /// The transactional id of a hanging transaction's producer, if its coordinator has committed its last transaction.
+    /// That may be this one, whose marker was lost.
+    pub committed_by: Option<String>,
 }
 
 impl Open {
@@ -118,6 +122,8 @@ pub fn open(client: &mut Client, topics: &[Topic]) -> Result<Vec<Open>, Error> {
         let written: BTreeSet<String> = partitions(&state).into_iter().collect();
         for open in its_own {
             open.coordinated = written.contains(&open.partition_name()).then(|| Rc::clone(&state));
+            let is_committed = open.coordinated.is_none() && &*state.transaction_state == COMPLETE_COMMIT;
+            open.committed_by = is_committed.then(|| listed.id.clone());
         }
     }
     let still = in_partitions(client, topics)?;
@@ -128,7 +134,7 @@ pub fn open(client: &mut Client, topics: &[Topic]) -> Result<Vec<Open>, Error> {
 fn in_partitions(client: &mut Client, topics: &[Topic]) -> Result<BTreeMap<(String, i32, i64), Open>, Error> {
     let found = client.open_transactions(topics)?.into_iter().map(|at| {
         let key = (at.topic.clone(), at.partition, at.producer.current_txn_start_offset.0);
-        (key, Open { at, coordinated: None })
+        (key, Open { at, coordinated: None, committed_by: None })
     });
     Ok(found.collect())
 }

@@ -198,7 +198,7 @@ impl Operator {
                 if open["hanging"] == true && self.excuses.may_be_torn(topic, 0) {
                     let [partition, offset] = [&open["partition"], &open["startOffset"]];
                     self.act(&format!(
-                        "chronik transaction abort --partition={topic}-{partition} --start-offset {offset}"
+                        "chronik transaction abort --partition={topic}-{partition} --start-offset {offset} --force"
                     ))?;
                 }
             }

@@ -2,8 +2,8 @@
 //! abort marker to its partition.
 //!
 //! Such a marker bypasses the coordinator. If the transaction is still active and commits later, consumers see only
-//! part of it. This command refuses that without `--force`, provided that the user may describe the transactional id.
-//! Kafka's tool does not check.
+//! part of it. So they do if it was committed, and only its marker is missing. This command refuses both without
+//! `--force`, provided that the user may describe the transactional id.
 
 use anyhow::{Context, Result, bail};
 use chronik_admin::transactions::{self, ONGOING, Open};
@@ -28,7 +28,7 @@ pub struct Arguments {
     /// The first offset of the hanging transaction, as `chronik transaction why` shows it
     #[arg(long, value_name = "OFFSET")]
     start_offset: Option<i64>,
-    /// Abort in that partition even if the transaction is still active; consumers may then see only part of it
+    /// Abort in that partition even if the transaction is active or committed; consumers may then see only part of it
     #[arg(long)]
     force: bool,
 }
@@ -71,19 +71,30 @@ fn in_partition(client: &mut Client, partition: &PartitionName, offset: i64, for
         (open.at.partition, open.at.producer.current_txn_start_offset) == (partition.index, Offset(offset))
     };
     let found = transactions::open(client, &[topic])?.into_iter().find(is_it);
-    let Open { at, coordinated } = found.with_context(|| {
+    let Open { at, coordinated, committed_by } = found.with_context(|| {
         format!(
             "no open transaction starts at offset {offset} of {partition}; see `chronik transaction why {}`",
             partition.topic
         )
     })?;
-    if let Some(state) = coordinated {
+    let alive = coordinated.map(|state| {
         let id = &*state.transactional_id;
         let warning = format!(
             "this transaction of {id} is alive: if it commits, consumers see it without its records in {partition}"
         );
+        (warning, format!("Abort all of it with `chronik transaction abort {id}`, or add --force"))
+    });
+    let committed = committed_by.map(|id| {
+        let warning = format!(
+            "the last transaction of {id} was committed: if it is this one, consumers lose its records in {partition}"
+        );
+        let advice = "Read them with isolation.level=read_uncommitted, produce again those that you need, \
+                      and then add --force";
+        (warning, advice.to_owned())
+    });
+    if let Some((warning, advice)) = alive.or(committed) {
         if !force {
-            bail!("{warning}. Abort all of it with `chronik transaction abort {id}`, or add --force");
+            bail!("{warning}. {advice}");
         }
         note!("warning: {}", crate::output::print::printable(&warning));
     }

@@ -51,8 +51,12 @@ fn explain(open: &Open) -> String {
     let offset = open.at.producer.current_txn_start_offset;
     let waits = format!("{partition}: consumers wait at offset {offset}");
     let Some(state) = &open.coordinated else {
+        let reason = match open.committed_by.as_deref().map(crate::output::print::printable) {
+            Some(id) => format!("{id} may have committed it, but its coordinator will send no marker"),
+            None => "no transactional id that you may describe has it, so no timeout ends it".to_owned(),
+        };
         return format!(
-            "{waits} for a hanging transaction of producer {}\n  no transactional id that you may describe has it, so no timeout ends it\n  \
+            "{waits} for a hanging transaction of producer {}\n  {reason}\n  \
              to end it: chronik transaction abort --partition {partition} --start-offset {offset}",
             open.at.producer.producer_id.0
         );
