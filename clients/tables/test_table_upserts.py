@@ -116,8 +116,8 @@ def test_a_truncation_reaches_all_partitions_in_any_order(node):
 
 def test_a_wider_key_in_two_partitions_is_warned_of(node):
     table = Table(node, 2, DEBEZIUM)
-    table.commit(event(1, 1, "c", 1, body="old"), event(1, 1, "c", 2, body="old"))
-    table.commit(event(2, 1, "d", 2, "int64"), event(2, 0, "d", 2, "int64"))
+    table.commit(event(1, 1, "c", 1, body="old"))
+    table.commit(event(1, 1, "c", 2, body="old"), event(2, 1, "d", 2, "int64"), event(2, 0, "d", 2, "int64"))
     assert (table.rows("id"), table.warnings()) == ([(1,)], []), "two deletions have the same effect in either order"
     table.commit(event(3, 1, "u", 1, "int64", body="new"), event(4, 0, "u", 1, "int64", body="newest"))
     assert table.warnings() == ["key partitions"]

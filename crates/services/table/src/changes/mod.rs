@@ -289,11 +289,11 @@ impl Changes {
     /// its records, ascending. A change of the encoding orders those before it and after it.
     fn depends_on_order(&self, same: &[usize]) -> bool {
         let changes_before = |at| self.encoding_changes.partition_point(|change| *change <= at);
-        let are_unordered = |pair: &[usize]| {
-            self.records[pair[0]].partition != self.records[pair[1]].partition
-                && changes_before(pair[0]) == changes_before(pair[1])
-        };
-        same.windows(2).any(are_unordered) && same.iter().any(|at| self.records[*at].row.is_some())
+        same.chunk_by(|one, next| changes_before(*one) == changes_before(*next)).any(|unordered| {
+            let records = || unordered.iter().map(|at| self.records[*at]);
+            records().any(|other| other.partition != self.records[unordered[0]].partition)
+                && records().any(|record| record.row.is_some())
+        })
     }
 
     /// Ends the round, and gives `progress` its state and its warnings.
