@@ -138,16 +138,18 @@ def test_spring_boot_needs_no_setting_under_chronik_dev(servers, packages):
 
 @pytest.mark.long
 @pytest.mark.benchmark
-def test_first_record_takes_a_third_of_the_time_of_embedded_kafka(packages, tmp_path):
+def test_first_record_takes_a_third_of_the_time_of_embedded_kafka(servers, packages, tmp_path):
     [jar] = packages.glob("chronik-junit-*.jar")
     path = f"{tmp_path}:{jar}:{install.jars('embedded-kafka')}/*"
     proc.run(["javac", "-proc:none", "-cp", path, "-d", tmp_path, PROGRAMS / "FirstRecord.java"])
-    # By default, EmbeddedKafka has one node and the extension three.
-    times = {("kafka", 1): [], ("chronik", 1): [], ("chronik", 3): []}
+    running = servers.broker().start()
+    chronik("produce", "orders", "-b", running.bootstrap, stdin="one tea\n")
+    # By default, EmbeddedKafka has one node and the extension three. The running broker shows the client's floor.
+    times = {("kafka", 1): [], ("chronik", 1): [], ("chronik", 3): [], ("running", 1): []}
     for _ in range(3):
         for case, seen in times.items():
             output = proc.run(["java", f"-Djava.io.tmpdir={tmp_path}", "-cp", path, "FirstRecord", *case],
-                              env={"CHRONIK_BIN": "", "TMPDIR": tmp_path})
+                              env={"CHRONIK_BIN": "", "TMPDIR": tmp_path, "BOOTSTRAP_SERVERS": running.bootstrap})
             seen.append([int(figure) for figure in re.search(r"started (\d+) acknowledged (\d+)", output).groups()])
             print(*case, *seen[-1], flush=True)
     print(f"\n{'milliseconds':12} {'nodes':>5} {'started':>8} {'first record':>13} range")
