@@ -169,6 +169,10 @@ def test_chronik_command_does_not_abort_what_may_be_committed(servers):
     abort = ("transaction", "abort", "--partition", f"{topic}-1", "--start-offset", 0, "-b", broker.bootstrap)
     assert_contains(chronik("transaction", "why", "-b", broker.bootstrap), f"{topic} may have committed it")
     assert_contains(chronik(*abort, expect="failure"), "was committed", "read_uncommitted", "--force")
+    reader = client.consumer(broker.bootstrap, **{"isolation.level": "read_uncommitted"})
+    reader.assign([TopicPartition(topic, 1, 0)])
+    assert reader.poll(proc.DEADLINE).value() == b"unmarked"
+    reader.close()
     assert_contains(chronik(*abort, "--force"), "warning", "aborted")
 
 
