@@ -94,7 +94,6 @@ settings! { FileReader, Broker;
         pub controlled_shutdown: bool = "controlled.shutdown.enable",
         /// `leader.imbalance.check.interval.seconds`, in milliseconds; `None` without `auto.leader.rebalance.enable`.
         pub balance_interval_ms: Option<u64> = balance_interval_ms(read)?,
-        pub unclean_interval_ms: u64 = "unclean.leader.election.interval.ms",
         pub token_interval_ms: u64 = "delegation.token.expiry.check.interval.ms",
     }
 }

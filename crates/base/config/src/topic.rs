@@ -214,6 +214,15 @@ impl TopicConfig {
         Reader { overrides, layers }.is_compacted()
     }
 
+    /// Likewise resolves only [`TopicConfig::min_insync_replicas`] and [`TopicConfig::unclean_leader_election`].
+    pub fn resolve_elections(overrides: &dyn Lookup, layers: &Layers<'_>) -> (u32, bool) {
+        let read = Reader { overrides, layers };
+        (
+            read.get(key!(Topic, "min.insync.replicas")),
+            read.get(key!(Topic, "unclean.leader.election.enable")),
+        )
+    }
+
     /// Resolves the effective configuration of a topic with these overrides.
     pub fn resolve(overrides: &dyn Lookup, layers: &Layers<'_>) -> TopicConfig {
         let read = Reader { overrides, layers };

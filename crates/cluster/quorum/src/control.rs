@@ -15,8 +15,8 @@ use std::time::Duration;
 
 use chronik_metadata::cluster::{
     Activate, Activated, Ask, BalanceLeaders, ClusterMachine, ClusterOptions, CommandReply, CreateMetaTopic,
-    ElectLeaderless, ElectMostComplete, ElectUncleanLeaders, Elected, Heartbeat, LogEnds, META_TOPIC,
-    MaintainInternalTopics, RegisterBroker, RemoveExpiredTokens, Seed, Sessions,
+    ElectLeaderless, Heartbeat, LogReport, META_TOPIC, MaintainInternalTopics, RegisterBroker,
+    RemoveExpiredTokens, Seed, Sessions,
 };
 use chronik_metadata::leader::Leader;
 use chronik_types::{BrokerEpoch, ErrorCode, LeaderEpoch, Millis, NodeId, Offset, PartitionIndex};
@@ -24,7 +24,7 @@ use chronik_types::{BrokerEpoch, ErrorCode, LeaderEpoch, Millis, NodeId, Offset,
 use super::backlog::{Backlog, Pending, Subject, Submitted};
 use super::balancer::Balancer;
 use super::handover::Handovers;
-use super::liveness::{SETTLE, SETTLE_AFTER_OUTAGE, succeeds};
+use super::liveness::succeeds;
 use super::room::RETRY;
 use super::silence::BrokerSilences;
 use super::{Quorum, State};
@@ -34,14 +34,13 @@ const META_GRACE: Duration = Duration::from_secs(5);
 /// How long a restarted broker must have been in sync before it leads its preferred partitions again. One that
 /// crashes again and again does not get them back.
 const RETURN_DELAY: Duration = Duration::from_secs(5);
-/// For how many session timeouts a comparison of logs waits for a broker that is opening its own.
-const OPENING_SESSIONS_MAX: u64 = 5;
+/// The longest that an unclean election waits for the reports of active brokers, and how often it looks.
+const REPORTS_WAIT_MAX: Duration = Duration::from_secs(3);
+const REPORTS_POLL: Duration = Duration::from_millis(20);
 
 /// Configuration of the active controller.
 pub struct ControllerOptions {
     pub cluster: ClusterOptions,
-    /// `broker.session.timeout.ms`.
-    pub session_timeout_ms: u64,
     /// Whether the voters are brokers too, so that a new cluster waits for them.
     pub is_combined: bool,
     /// Whether to create the change feed topic `__meta` in a new cluster.
@@ -54,8 +53,6 @@ pub struct ControllerOptions {
     pub request_timeout: Duration,
     /// The interval between preferred leader elections; `None` disables them.
     pub balance_interval: Option<Duration>,
-    /// The interval between checks for partitions that need an unclean leader election.
-    pub unclean_interval: Duration,
     /// The interval between checks for expired delegation tokens.
     pub token_interval: Duration,
 }
@@ -75,49 +72,18 @@ pub(super) struct ActiveController {
     pub(super) silences: BrokerSilences,
     pub(super) balancer: Balancer,
     pub(super) handovers: Handovers,
-    /// What each broker has last reported of its replicas that await a comparison.
-    log_ends: BTreeMap<NodeId, ReportedLogEnds>,
-    /// Since when comparisons may have waited for each broker that is starting.
-    starting: BTreeMap<NodeId, (BrokerEpoch, Millis)>,
     /// When this node became the active controller.
     pub(super) since: Duration,
-    /// Whether a new process of a known broker has registered, or tried to.
-    pub(super) has_seen_restart: bool,
     balanced_at: Duration,
     /// Brokers that have restarted and wait for their leaderships, each with the time since which it is in sync.
     returning: BTreeMap<NodeId, Option<Duration>>,
-    unclean_at: Duration,
     tokens_at: Duration,
-}
-
-struct ReportedLogEnds {
-    epoch: BrokerEpoch,
-    /// Since when every heartbeat has had some.
-    since: Millis,
-    ends: Arc<LogEnds>,
 }
 
 impl ActiveController {
     /// The machine's speculative state.
     pub(super) fn state(&self) -> &chronik_metadata::cluster::ClusterState {
         self.leader.machine().state()
-    }
-
-    /// Returns the reports of the brokers that have a session, except those that have been starting for `limit_ms`.
-    fn awaited_brokers(&mut self, now: Millis, limit_ms: u64) -> BTreeMap<NodeId, Arc<LogEnds>> {
-        let brokers = self.leader.machine().state().brokers();
-        let running = brokers.filter(|broker| self.sessions.is_valid(broker.id, broker.epoch, now));
-        let mut awaited = BTreeMap::new();
-        for broker in running {
-            let known = self.starting.remove(&broker.id).filter(|(epoch, _)| *epoch == broker.epoch);
-            let since = known.filter(|_| broker.fenced).map_or(now, |(_, since)| since);
-            self.starting.extend(broker.fenced.then_some((broker.id, (broker.epoch, since))));
-            if now.0.abs_diff(since.0) < limit_ms {
-                let reported = self.log_ends.get(&broker.id).filter(|it| it.epoch == broker.epoch);
-                awaited.insert(broker.id, reported.map(|it| Arc::clone(&it.ends)).unwrap_or_default());
-            }
-        }
-        awaited
     }
 
     /// Whether a restarted broker has now been in sync for [`RETURN_DELAY`]. It is true once for each restart.
@@ -155,29 +121,34 @@ impl Quorum {
         asked
     }
 
-    /// Registers a broker. Replies and errors are as for [`Quorum::ask`], plus `RequestTimedOut` while a new controller
-    /// is still learning which brokers are alive.
+    /// Registers a broker. Replies and errors are as for [`Quorum::ask`], plus `RequestTimedOut` while the broker's
+    /// previous process waits to be fenced.
     pub fn register(&self, command: RegisterBroker) -> Answer<RegisterBroker> {
         let mut state = self.lock();
         let id = command.id;
         let incarnation = command.incarnation;
-        if let State { controlling: Some(controlling), listeners, .. } = &mut *state {
+        if let Some(controlling) = &mut state.controlling {
             let before = controlling.state().broker(id).filter(|broker| broker.incarnation != incarnation);
             let predecessor = before.filter(|broker| succeeds(&command, broker)).map(|broker| broker.epoch);
             if before.is_some() {
                 controlling.returning.insert(id, None);
             }
-            if let Some(epoch) = predecessor {
-                controlling.has_seen_restart = true;
-                if controlling.sessions.is_unheard(id, epoch) {
-                    controlling.sessions.lost(id, epoch);
-                }
-            }
-            if controlling.is_settling(listeners, self.env.elapsed(), Some(id)) {
-                return Answer::refused(ErrorCode::RequestTimedOut);
+            if let Some(epoch) = predecessor.filter(|epoch| controlling.may_be_dead(id, *epoch)) {
+                controlling.sessions.lost(id, epoch);
             }
         }
         self.fence_expired(&mut state);
+        let is_waiting = |it: &ActiveController| {
+            it.sessions.is_calling_roll()
+                && it
+                    .state()
+                    .broker(id)
+                    .is_some_and(|known| !known.fenced && known.incarnation != incarnation)
+        };
+        if state.controlling.as_ref().is_some_and(is_waiting) {
+            self.settle(state);
+            return Answer::refused(ErrorCode::RequestTimedOut);
+        }
         let asked = self.ask_locked(&mut state, command);
         self.settle(state);
         asked
@@ -200,7 +171,7 @@ impl Quorum {
             controlling.detached.remove(&(id, epoch));
         }
         state.listeners.heard(id, epoch, self.env.elapsed());
-        // This may be the last heartbeat that a new controller was waiting for before fencing the dead brokers.
+        // This may be the last answer to a roll call.
         self.fence_expired(&mut state);
         let (submitted, asked) = Answer::to(command, failure_timeout);
         self.submit(&mut state, submitted);
@@ -211,26 +182,28 @@ impl Quorum {
         asked
     }
 
-    /// Takes the log ends of a heartbeat that was accepted, and runs the elections that they complete.
-    pub fn report_log_ends(&self, id: NodeId, epoch: BrokerEpoch, ends: LogEnds) {
+    /// Takes the reports of a heartbeat that was accepted, and runs the elections that they complete.
+    pub fn report_logs(&self, (id, epoch): (NodeId, BrokerEpoch), logs: &[LogReport]) {
         let mut state = self.lock();
-        let session_ms = state.controller_options.session_timeout_ms;
-        let Some(controlling) = &mut state.controlling else { return };
-        let former = controlling.log_ends.remove(&id).filter(|former| former.epoch == epoch);
-        if ends.is_empty() {
-            return;
-        }
-        let now = self.millis();
-        let since = former.map_or(now, |former| former.since);
-        controlling.log_ends.insert(id, ReportedLogEnds { epoch, since, ends: Arc::new(ends) });
-        let has_waited = now.0.abs_diff(since.0) >= session_ms;
-        let running = controlling.awaited_brokers(now, session_ms.saturating_mul(OPENING_SESSIONS_MAX));
-        let command = ElectMostComplete { broker: id, has_waited, running };
-        // A report must not outlive its broker's registration in the queue. The next heartbeat repeats it.
-        if controlling.backlog.is_empty() {
+        let is_registered =
+            |it: &&mut ActiveController| it.state().broker(id).is_some_and(|it| it.epoch == epoch);
+        let Some(controlling) = state.controlling.as_mut().filter(is_registered) else { return };
+        let command = controlling.leader.machine_mut().note_heard(id, self.millis(), logs);
+        // The next heartbeat repeats the command, so it need not queue.
+        if let Some(command) = command.filter(|_| controlling.backlog.is_empty()) {
             drop(self.ask_locked(&mut state, command));
+            self.settle(state);
         }
-        self.settle(state);
+    }
+
+    /// Waits until the active brokers have reported the logs of all partitions without a leader, for a few seconds at most.
+    pub async fn await_log_reports(&self) {
+        let deadline = self.env.elapsed() + REPORTS_WAIT_MAX;
+        let lacks_reports =
+            || self.lock().controlling.as_ref().is_some_and(|it| it.leader.machine().lacks_reports());
+        while self.env.elapsed() < deadline && lacks_reports() {
+            self.env.sleep(REPORTS_POLL).await;
+        }
     }
 
     /// Spawns a task that expires sessions and does other timed work, as long as this node is the active controller in
@@ -249,12 +222,15 @@ impl Quorum {
                     this.fence_expired(&mut state);
                     this.create_meta_topic(&mut state);
                     this.maintain_internal_topics(&mut state);
-                    this.elect(&mut state);
+                    this.elect_preferred(&mut state);
                     this.balance(&mut state);
                     this.expire_tokens(&mut state);
                     let now = this.millis();
                     let is_held_up = state.is_waiting_for_disk()
-                        || state.controlling.as_ref().is_some_and(|controlling| controlling.leader.is_busy());
+                        || state
+                            .controlling
+                            .as_ref()
+                            .is_some_and(|it| it.leader.is_busy() || it.sessions.is_calling_roll());
                     let least_ms = if is_held_up { RETRY.as_millis() as i64 } else { 1 };
                     let pause = state.controlling.as_ref().map_or(Duration::ZERO, |controlling| {
                         let next = controlling.sessions.next_expiry();
@@ -269,27 +245,30 @@ impl Quorum {
         });
     }
 
-    /// Runs the periodic preferred and unclean leader elections when they are due.
-    fn elect(&self, state: &mut State) {
+    /// Runs the preferred leader elections when they are due. If a round does not get to all, the next is due at once.
+    fn elect_preferred(&self, state: &mut State) {
         let now = self.env.elapsed();
-        let controller_options = Arc::clone(&state.controller_options);
-        let Some(controlling) = &mut state.controlling else { return };
-        let is_due = |at: Duration, interval: Duration| now.saturating_sub(at) >= interval;
-        let balance = controller_options.balance_interval.is_some_and(|interval| {
-            controlling.has_broker_returned(now) || is_due(controlling.balanced_at, interval)
+        let (Some(controlling), Some(interval)) =
+            (&mut state.controlling, state.controller_options.balance_interval)
+        else {
+            return;
+        };
+        if !controlling.has_broker_returned(now) && now.saturating_sub(controlling.balanced_at) < interval {
+            return;
+        }
+        controlling.balanced_at = now;
+        let asked = self.ask_locked(state, BalanceLeaders);
+        let this = self.this.clone();
+        self.tasks.spawn(async move {
+            let Ok(elected) = asked.await else { return };
+            if elected.partitions > 0 {
+                tracing::info!(partitions = elected.partitions, "leaders were elected");
+            }
+            let Some(this) = this.upgrade().filter(|_| elected.more) else { return };
+            if let Some(controlling) = &mut this.lock().controlling {
+                controlling.balanced_at = Duration::ZERO;
+            }
         });
-        let unclean = is_due(controlling.unclean_at, controller_options.unclean_interval);
-        if balance {
-            controlling.balanced_at = now;
-            let asked = self.ask_locked(state, BalanceLeaders);
-            self.repeat_if_incomplete(asked, |controlling| &mut controlling.balanced_at);
-        }
-        if unclean {
-            let Some(controlling) = &mut state.controlling else { return };
-            controlling.unclean_at = now;
-            let asked = self.ask_locked(state, ElectUncleanLeaders);
-            self.repeat_if_incomplete(asked, |controlling| &mut controlling.unclean_at);
-        }
     }
 
     /// Gives the internal topics their pinned settings, and the replicas that the cluster's brokers call for.
@@ -319,24 +298,6 @@ impl Quorum {
             controlling.tokens_at = now;
             drop(self.ask_locked(state, RemoveExpiredTokens));
         }
-    }
-
-    /// Makes the next round of elections due at once if this round did not get to all partitions.
-    fn repeat_if_incomplete<A>(&self, asked: Answer<A>, last: fn(&mut ActiveController) -> &mut Duration)
-    where
-        A: Ask<Answer = Elected> + 'static,
-    {
-        let this = self.this.clone();
-        self.tasks.spawn(async move {
-            let Ok(elected) = asked.await else { return };
-            if elected.partitions > 0 {
-                tracing::info!(partitions = elected.partitions, "leaders were elected");
-            }
-            let Some(this) = this.upgrade().filter(|_| elected.more) else { return };
-            if let Some(controlling) = &mut this.lock().controlling {
-                *last(controlling) = Duration::ZERO;
-            }
-        });
     }
 
     /// Creates `__meta` once the expected brokers have registered or the grace period is over.
@@ -405,7 +366,7 @@ impl Quorum {
         assert!(state.controlling.is_none(), "a node becomes the active controller once per epoch");
         let machine =
             ClusterMachine::new(state.controller_options.cluster.clone(), state.builder.state().clone());
-        let timeout_ms = i64::try_from(state.controller_options.session_timeout_ms).unwrap_or(i64::MAX);
+        let timeout_ms = machine.options().session_timeout_ms;
         let sessions = Sessions::start(machine.state(), timeout_ms, self.millis());
         // The previous controller may have been waiting to give these brokers their leaderships back.
         let idle = machine.state().brokers().filter(|broker| !machine.state().leads(broker.id));
@@ -420,13 +381,9 @@ impl Quorum {
             silences: BrokerSilences::default(),
             balancer,
             handovers: Handovers::default(),
-            log_ends: BTreeMap::new(),
-            starting: BTreeMap::new(),
             since: self.env.elapsed(),
-            has_seen_restart: false,
             balanced_at: self.env.elapsed(),
             returning,
-            unclean_at: self.env.elapsed(),
             tokens_at: self.env.elapsed(),
         });
         self.leaders.notify();
@@ -436,9 +393,7 @@ impl Quorum {
         let activate = if bootstrap.is_empty() { Activate::default() } else { Activate { bootstrap } };
         let activated = self.ask_locked(state, activate);
         self.watch(elected.epoch);
-        for delay in [SETTLE, SETTLE_AFTER_OUTAGE] {
-            self.later(delay, |this, state| this.fence_expired(state));
-        }
+        self.later(Duration::ZERO, |this, state| this.fence_expired(state));
         self.tasks.spawn(async move {
             if let Ok(Activated::NewCluster) = activated.await {
                 tracing::info!("a new cluster was formed");

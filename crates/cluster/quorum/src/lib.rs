@@ -252,7 +252,8 @@ impl Quorum {
         self.image.load_full()
     }
 
-    /// Completes when raft's role or leader changes or this node becomes the active controller. Call this before
+    /// Completes when raft's role or leader changes, the connection to the leader is reset, or this node becomes the active
+    /// controller. Call this before
     /// reading the leader, so that no change is missed.
     pub fn leader_changed(&self) -> Arc<Wait> {
         self.leaders.next()

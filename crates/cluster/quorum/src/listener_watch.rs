@@ -36,12 +36,8 @@ const IDENTIFYING_VERSION: i16 = 5;
 /// What a voter knows of a broker's listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Listener {
-    /// It accepts connections, or is not watched.
+    /// It accepts connections, or refuses them for a reason that is unknown.
     Unsuspected,
-    /// It has not answered since the watch began.
-    Unreached,
-    /// It refuses connections, for a reason that is unknown.
-    Refusing,
     /// It ended a connection at this time, and has refused the next one.
     Closed(Duration),
 }
@@ -56,13 +52,12 @@ struct Watch {
 }
 
 impl ListenerWatches {
-    pub(super) fn listener(&self, id: NodeId, epoch: BrokerEpoch) -> Listener {
-        self.0.get(&(id, epoch)).map_or(Listener::Unsuspected, |watch| watch.listener)
-    }
-
-    /// Returns the brokers whose listeners have not accepted a connection, or refuse them now.
-    pub(super) fn suspected(&self) -> impl Iterator<Item = NodeId> {
-        self.0.iter().filter(|(_, watch)| watch.listener != Listener::Unsuspected).map(|((id, _), _)| *id)
+    /// Returns the brokers whose listeners have closed, and when.
+    pub(super) fn closed(&self) -> impl Iterator<Item = (NodeId, BrokerEpoch, Duration)> {
+        self.0.iter().filter_map(|(&(id, epoch), watch)| match watch.listener {
+            Listener::Closed(at) => Some((id, epoch, at)),
+            Listener::Unsuspected => None,
+        })
     }
 
     /// Notes a heartbeat. One that comes well after the listener has closed shows that the process has outlived it.
@@ -70,7 +65,7 @@ impl ListenerWatches {
         if let Some(watch) = self.0.get_mut(&(id, epoch))
             && matches!(watch.listener, Listener::Closed(at) if now > at + OPENING_TIMEOUT.pause())
         {
-            watch.listener = Listener::Refusing;
+            watch.listener = Listener::Unsuspected;
         }
     }
 }
@@ -112,6 +107,7 @@ impl Quorum {
             let mut state = this.lock();
             let Some(watch) = state.listeners.0.get_mut(&(id, epoch)) else { return };
             if std::mem::replace(&mut watch.listener, listener) != listener {
+                this.later(state.death_delay(), |this, state| this.fence_expired(state));
                 this.fence_expired(&mut state);
                 this.settle(state);
             }
@@ -123,7 +119,7 @@ impl Quorum {
                 watch(open, |duration| env.sleep(duration), || env.elapsed(), report).await;
             });
         }
-        Watch { listener: Listener::Unreached, tasks }
+        Watch { listener: Listener::Unsuspected, tasks }
     }
 }
 
@@ -184,7 +180,7 @@ async fn watch<Opening: Future<Output = Result<Box<dyn Link>, ConnectionError>>>
         } else {
             if is_refused && !is_closed {
                 is_closed = exit_at.is_some();
-                report(exit_at.map_or(Listener::Refusing, Listener::Closed));
+                report(exit_at.map_or(Listener::Unsuspected, Listener::Closed));
             }
             // The end of the process may be on its way to the old connection.
             let has_ended = match held.take() {

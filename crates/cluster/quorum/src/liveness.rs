@@ -2,25 +2,24 @@
 //!
 //! A broker is fenced when its session times out ([`chronik_metadata::cluster::Sessions`]), or at once when its process is
 //! known to be dead. That takes two signs at the same time: the broker has no connection for its heartbeats, and its
-//! listener has closed (`listener_watch.rs`).
+//! listener has closed (`listener_watch.rs`). Either way a roll call comes first, which the brokers answer with their next
+//! heartbeat or fetch of the metadata log.
 
 use std::time::Duration;
 
 use chronik_metadata::cluster::{Broker, FenceBrokers, RegisterBroker};
+use chronik_raft::Event;
 use chronik_types::{BrokerEpoch, NodeId, Offset};
 
 use super::control::ActiveController;
-use super::listener_watch::{Listener, ListenerWatches};
+use super::listener_watch::ListenerWatches;
 use super::{Answer, Quorum, State};
 
 /// For how long the closing of a listener counts as a sign of death. An election of the quorum fits into this time.
 const CLOSED_MAX: Duration = Duration::from_secs(3);
-/// The longest a new controller waits to learn which brokers are alive before it fences any, so that brokers that died
-/// together are fenced together.
-pub(super) const SETTLE: Duration = Duration::from_millis(100);
-/// The same after an outage, in which no voter may have seen the brokers die. A living Chronik broker finds a new
-/// controller within this time.
-pub(super) const SETTLE_AFTER_OUTAGE: Duration = Duration::from_millis(1500);
+/// How long a controller that is no broker gives a broker to connect again. A firewall may forbid its own connections,
+/// so that a reset looks like the end of the process.
+const RECONNECT_MAX: Duration = Duration::from_millis(50);
 
 /// Whether a registering process has a log directory or an address of the registered one, and so has taken its place.
 /// Otherwise it may be a second process with the same node id.
@@ -38,48 +37,23 @@ impl ActiveController {
         self.detached.contains(&(id, epoch)) || self.sessions.metadata_offset(id) == Some(Offset::NONE)
     }
 
-    /// Whether this controller is new and has yet to hear from some unfenced broker other than `except`.
-    pub(super) fn is_settling(
-        &self,
-        listeners: &ListenerWatches,
-        now: Duration,
-        except: Option<NodeId>,
-    ) -> bool {
-        let age = now.saturating_sub(self.since);
-        let mut others = self.state().brokers().filter(|broker| !broker.fenced && Some(broker.id) != except);
-        age < SETTLE_AFTER_OUTAGE
-            && others.any(|broker| {
-                self.sessions.is_unheard(broker.id, broker.epoch)
-                    && (age < SETTLE || self.is_missing(listeners, broker))
-            })
-    }
-
-    /// Whether a broker has not come back from an outage: others have restarted, and it is unheard and accepts no
-    /// connection.
-    fn is_missing(&self, listeners: &ListenerWatches, broker: &Broker) -> bool {
-        self.has_seen_restart
-            && broker.is_chronik()
-            && self.sessions.is_unheard(broker.id, broker.epoch)
-            && listeners.listener(broker.id, broker.epoch) != Listener::Unsuspected
-    }
-
-    /// Ends the sessions of the brokers whose processes are gone.
-    pub(super) fn end_dead_sessions(&mut self, listeners: &ListenerWatches, now: Duration) {
-        let is_dead = |broker: &Broker| {
-            let id = broker.id;
-            let epoch = broker.epoch;
-            match listeners.listener(id, epoch) {
-                Listener::Closed(at) if now < at + CLOSED_MAX => self.may_be_dead(id, epoch),
-                _ => now >= self.since + SETTLE_AFTER_OUTAGE && self.is_missing(listeners, broker),
-            }
-        };
-        let suspected = listeners.suspected().filter_map(|id| self.state().broker(id));
-        let dead: Vec<_> = suspected.filter(|broker| is_dead(broker)).map(|it| (it.id, it.epoch)).collect();
-        for (id, epoch) in dead {
-            if self.sessions.lost(id, epoch) {
+    /// Ends the sessions of the brokers whose listeners have been closed for at least `delay`, and that may be dead.
+    fn end_dead_sessions(&mut self, listeners: &ListenerWatches, now: Duration, delay: Duration) {
+        for (id, epoch, at) in listeners.closed() {
+            if (at + delay..at + CLOSED_MAX).contains(&now)
+                && self.may_be_dead(id, epoch)
+                && self.sessions.lost(id, epoch)
+            {
                 tracing::info!(broker = %id, %epoch, "a broker's process is gone");
             }
         }
+    }
+}
+
+impl State {
+    /// Returns how long after the closing of its listener a broker can be taken for dead.
+    pub(super) fn death_delay(&self) -> Duration {
+        if self.controller_options.is_combined { Duration::ZERO } else { RECONNECT_MAX }
     }
 }
 
@@ -94,10 +68,23 @@ impl Quorum {
         }
     }
 
+    /// Takes a node's fetch of the metadata log as its answer to a roll call.
+    pub(super) fn note_fetch(&self, state: &mut State, id: NodeId) {
+        let Some(controlling) = state.controlling.as_mut().filter(|it| it.sessions.is_calling_roll()) else {
+            return;
+        };
+        // After the end of its connection, the fetch may be that of the broker's next process.
+        if !controlling.detached.iter().any(|(detached, _)| *detached == id) {
+            controlling.sessions.answer_roll_call(id, self.millis());
+            self.fence_expired(state);
+        }
+    }
+
     /// Fences the brokers whose sessions are over.
     pub(super) fn fence_expired(&self, state: &mut State) {
+        let delay = state.death_delay();
         if let Some(controlling) = &mut state.controlling {
-            controlling.end_dead_sessions(&state.listeners, self.env.elapsed());
+            controlling.end_dead_sessions(&state.listeners, self.env.elapsed(), delay);
         }
         if state.is_waiting_for_disk() {
             // The fencing record could not be written. The sessions stay expired, so this is retried later.
@@ -105,9 +92,14 @@ impl Quorum {
         }
         let now = self.millis();
         // The last step of an unfinished command leads here again.
-        let Some(controlling) = state.controlling.as_ref().filter(|it| !it.leader.is_busy()) else { return };
-        let brokers = controlling.sessions.expired(now);
-        if brokers.is_empty() || controlling.is_settling(&state.listeners, self.env.elapsed(), None) {
+        let Some(controlling) = state.controlling.as_mut().filter(|it| !it.leader.is_busy()) else { return };
+        let ActiveController { sessions, leader, .. } = controlling;
+        let was_calling = sessions.is_calling_roll();
+        let brokers = sessions.to_fence(leader.machine().state(), state.raft.key().id, now);
+        if sessions.is_calling_roll() && !was_calling {
+            self.step(state, Event::RollCall);
+        }
+        if brokers.is_empty() {
             return;
         }
         let losses: Vec<bool> =
@@ -133,7 +125,7 @@ impl Quorum {
         let served =
             controlling.state().broker(id).is_some_and(|broker| broker.epoch == epoch && broker.is_active());
         let was_heard = controlling.sessions.metadata_offset(id).is_some_and(|offset| offset != Offset::NONE);
-        let is_new = self.env.elapsed() < Duration::from_millis(state.controller_options.session_timeout_ms);
+        let is_new = self.millis().0 < state.controller_options.cluster.session_timeout_ms;
         // A failure during this node's own shutdown is expected: when all nodes stop at once, the last brokers cannot
         // complete a controlled shutdown.
         served && (was_heard || !is_new) && !state.is_leaving

@@ -102,16 +102,19 @@ impl Quorum {
 
     fn submit_request(self: &Arc<Self>, inbound: Inbound) -> Answered {
         let Inbound { cluster_id, history, request } = inbound;
-        let is_fetch = matches!(request, RaftRequest::Fetch(_));
+        let fetcher = if let RaftRequest::Fetch(fetch) = &request { Some(fetch.replica.id) } else { None };
         let answered = self.awaiting(|state, token| {
             // Raft has an error of its own for another cluster.
             let is_ours = cluster_id.as_deref() == Some(&state.controller_options.cluster.cluster_id);
             match state.refusal(&request, history.as_deref().filter(|_| is_ours)) {
                 Some(refusal) => self.respond(state, token, refusal),
-                None => self.step(state, Event::Request { token, cluster_id, request }),
+                None => {
+                    self.step(state, Event::Request { token, cluster_id, request });
+                    fetcher.into_iter().for_each(|id| self.note_fetch(state, id));
+                }
             }
         });
-        if is_fetch {
+        if fetcher.is_some() {
             self.fetches.notify();
         }
         answered
@@ -205,6 +208,10 @@ impl Quorum {
                     tracing::debug!(?peer, %error, "a raft request got no response");
                     this.contacts.silent(&peer, error.to_string());
                     this.handle_event(Event::SendFailed { id, gone: error.is_gone() });
+                    if error.is_gone() && this.lock().raft.leader() == Some(peer.id) {
+                        // A heartbeat must show at once that only the connection has ended, and not this process.
+                        this.leaders.notify();
+                    }
                 }
             }
         });

@@ -121,10 +121,11 @@ impl Quorum {
         for silence in silences.values_mut().filter(|silence| silence.answered_at <= committed) {
             silence.duration += step;
         }
-        // If several brokers all fall silent, this node is more likely at fault. Never fence the last broker: nothing
+        // If several brokers all fall silent, this node is more likely at fault, unless one is known to be lost. Never fence the last broker: nothing
         // could replace it.
-        let hears_others =
-            silences.len() == 1 || silences.values().any(|silence| silence.duration * 2 < silence.timeout);
+        let hears_others = silences.len() == 1
+            || controlling.sessions.is_calling_roll()
+            || silences.values().any(|silence| silence.duration * 2 < silence.timeout);
         let may_fence = hears_others && cluster.brokers().filter(|broker| broker.is_active()).count() > 1;
         for (&id, silence) in
             silences.iter().filter(|(_, silence)| may_fence && silence.duration >= silence.timeout)

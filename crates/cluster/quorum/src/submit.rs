@@ -46,6 +46,7 @@ impl ActiveController {
                 let broker = self.state().broker(id).filter(|broker| broker.incarnation == incarnation);
                 if let Some(epoch) = broker.map(|broker| broker.epoch) {
                     self.sessions.heard(id, epoch, Offset::NONE, now);
+                    self.leader.machine_mut().note_heard(id, now, &[]);
                 }
             }
             Subject::Heartbeat { id, epoch, want_shut_down, failure_timeout } => {

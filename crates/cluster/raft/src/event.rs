@@ -68,6 +68,8 @@ pub enum Event {
     /// The shell considers the leader failed because it has been unresponsive, although the fetch timeout has not
     /// expired. A follower abandons its requests and acts as if the leader's process had died.
     LeaderSilent,
+    /// The shell wants to know which replicas are alive. A leader answers the parked fetches, so that they fetch again.
+    RollCall,
     /// A peer is in the epoch of a recovered quorum. Unlike a response, this counts even if its request was abandoned.
     Recovered {
         /// The peer's epoch.

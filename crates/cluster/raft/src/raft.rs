@@ -122,6 +122,13 @@ impl Raft {
             // The timer has fired, so the next deadline must be set again even if it is unchanged.
             Event::Tick => self.timer = None,
             Event::Request { token, cluster_id, request } => self.on_request(now, token, cluster_id, request),
+            Event::RollCall => {
+                self.leading()
+                    .into_iter()
+                    .flat_map(|it| it.parked.values_mut())
+                    .for_each(|it| it.deadline = now);
+                self.complete_parked(now);
+            }
             Event::RequestGone { token } => {
                 if let RoleState::Leader(leading) = &mut self.role {
                     leading.parked.remove(&token);

@@ -27,6 +27,8 @@ pub struct PartitionFetch {
     pub log_start_offset: Offset,
     /// A follower is answered as soon as the high watermark is above this.
     pub high_watermark: Offset,
+    /// Whether a follower has yet to record that it has reached the leader's epoch. Until then it confirms nothing.
+    pub awaits_epoch_start: bool,
     pub cursor: Cursor,
 }
 

@@ -84,6 +84,22 @@ faults! {
     ClaimNothingLost,
     /// A killed broker whose disk shows no loss is elected without a comparison with the other eligible replicas.
     TrustKilledReplica,
+    /// A broker that may have lost records is not marked as unverified.
+    TrustCrashedReplica,
+    /// A lost broker is fenced without asking which of the others are alive.
+    SkipRollCall,
+    /// The controller does not note the replicas that were last in sync.
+    ForgetLastInSync,
+    /// The last leader, or in an unclean election the first replica, is elected without a comparison, as in Kafka.
+    ElectWithoutComparison,
+    /// A comparison of logs does not wait for the replicas that are missing.
+    CompareWithoutWaiting,
+    /// Replicas whose disks show no loss wait for the one that Kafka would elect.
+    AwaitKafkasChoice,
+    /// Logs are ranked by the epoch of their last batch (Raft paper, figure 8).
+    RankByLastBatch,
+    /// A reassignment removes in-sync replicas although fewer than `min.insync.replicas` remain, as in Kafka.
+    RemoveNeededReplicas,
     /// Nodes take each other's metadata logs for the same history, and forget at a restart what is committed.
     MixHistories,
     /// A batch is judged by its sequence number although the one before it has just been refused.

@@ -7,6 +7,8 @@
 //! log has a 64-byte slot within one sector. Kafka ignores the file; [`LogBounds::close`] makes it possible to detect
 //! that Kafka has used the directory in the meantime.
 //!
+//! A slot also has the last leader epoch in which its log has [caught up](CaughtUp).
+//!
 //! The file also records whether a crash can have lost acknowledged records ([`LogBounds::lossless_epoch`]), and which
 //! journal files must exist.
 
@@ -15,7 +17,7 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use chronik_types::{BrokerEpoch, Offset, PartitionIndex, PartitionMap, TopicId};
+use chronik_types::{BrokerEpoch, LeaderEpoch, Offset, PartitionIndex, PartitionMap, TopicId};
 use parking_lot::Mutex;
 use uuid::Uuid;
 
@@ -43,6 +45,18 @@ pub struct Bounds {
     pub start: Offset,
     /// All records below this offset are on disk.
     pub end: Offset,
+}
+
+/// That a log has had all records of a leader up to the start of its epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct CaughtUp {
+    pub epoch: LeaderEpoch,
+    pub epoch_start: Offset,
+}
+
+impl CaughtUp {
+    /// What a log without such a record has.
+    pub const NEVER: CaughtUp = CaughtUp { epoch: LeaderEpoch::NONE, epoch_start: Offset::ZERO };
 }
 
 /// What the file records about the directory itself.
@@ -94,7 +108,7 @@ struct Slots {
     /// Whether the file's name is known to be durable.
     exists: bool,
     /// All slots, in the file's order. A free one has no key.
-    all: Vec<(Option<Key>, Bounds)>,
+    all: Vec<(Option<Key>, Bounds, CaughtUp)>,
     by_key: PartitionMap<Key, u32>,
     free: Vec<usize>,
     /// The pages with slots that have changed in memory only.
@@ -113,15 +127,15 @@ impl LogBounds {
         let mut slots = Slots { exists: !bytes.is_empty(), all, ..Slots::default() };
         let mut version = VERSION;
         for (at, slot) in bytes.as_chunks::<SLOT>().0.iter().enumerate() {
-            let Some((key, bounds)) = decode(slot) else {
-                slots.all.push((None, Bounds::default()));
+            let Some((key, bounds, caught_up)) = decode(slot) else {
+                slots.all.push((None, Bounds::default(), CaughtUp::NEVER));
                 slots.free.push(at);
                 continue;
             };
             version = version.max(slot[SLOT - 1]);
             let earlier = slots.release(key);
             slots.unwritten.extend(earlier.map(|at| at / PAGE));
-            slots.all.push((Some(key), bounds));
+            slots.all.push((Some(key), bounds, caught_up));
             slots.by_key.insert(&key, at as u32);
         }
         let slots = Mutex::new(slots);
@@ -140,6 +154,21 @@ impl LogBounds {
     /// Returns the recorded bounds of a log, if any.
     pub fn get(&self, topic: TopicId, partition: PartitionIndex) -> Option<Bounds> {
         self.slots.lock().find((topic, partition)).map(|(_, bounds)| bounds)
+    }
+
+    /// Returns the last leader epoch in which a log is recorded to have caught up.
+    pub fn caught_up(&self, topic: TopicId, partition: PartitionIndex) -> CaughtUp {
+        let slots = self.slots.lock();
+        slots.find((topic, partition)).map_or(CaughtUp::NEVER, |(at, _)| slots.all[at].2)
+    }
+
+    /// Records in memory that a log has caught up. [`LogBounds::sync`] makes that durable.
+    pub fn note_caught_up(&self, topic: TopicId, partition: PartitionIndex, caught_up: CaughtUp) {
+        let mut slots = self.slots.lock();
+        let bounds = slots.find((topic, partition)).map(|(_, bounds)| bounds).unwrap_or_default();
+        let at = slots.set((topic, partition), bounds);
+        slots.all[at].2 = slots.all[at].2.max(caught_up);
+        slots.unwritten.insert(at / PAGE);
     }
 
     /// Records that a log has grown. The update is not synced, and errors such as a full disk are ignored: the bounds
@@ -364,7 +393,8 @@ impl Slots {
             return Ok(());
         }
         let at = known.map(|(at, _)| at).or_else(|| self.free.last().copied()).unwrap_or(self.all.len());
-        self.put(of, at, &encode(key, bounds))?;
+        let caught_up = known.map_or(CaughtUp::NEVER, |(at, _)| self.all[at].2);
+        self.put(of, at, &encode(key, bounds, caught_up))?;
         assert_eq!(self.set(key, bounds), at, "a log's bounds are in one slot");
         Ok(())
     }
@@ -377,8 +407,8 @@ impl Slots {
         }
         let at = self.free.pop().unwrap_or(self.all.len());
         match self.all.get_mut(at) {
-            Some(free) => *free = (Some(key), bounds),
-            None => self.all.push((Some(key), bounds)),
+            Some(free) => *free = (Some(key), bounds, CaughtUp::NEVER),
+            None => self.all.push((Some(key), bounds, CaughtUp::NEVER)),
         }
         self.by_key.insert(&key, at as u32);
         at
@@ -397,8 +427,8 @@ impl Slots {
             let pages = self.unwritten.iter().zip(first..).take_while(|(page, next)| *page == next);
             let end = first + pages.take(PAGES_PER_WRITE).count();
             let mut bytes = Vec::new();
-            for (key, bounds) in &self.all[first * PAGE..(end * PAGE).min(self.all.len())] {
-                bytes.extend(key.map_or([0; SLOT], |key| encode(key, *bounds)));
+            for (key, bounds, caught_up) in &self.all[first * PAGE..(end * PAGE).min(self.all.len())] {
+                bytes.extend(key.map_or([0; SLOT], |key| encode(key, *bounds, *caught_up)));
             }
             self.put(of, first * PAGE, &bytes)?;
             self.unwritten = self.unwritten.split_off(&end);
@@ -413,20 +443,23 @@ impl Slots {
     }
 }
 
-/// Encodes a slot: the CRC-32C of the rest, partition, topic id, start, end, and zero padding.
-fn encode((topic, partition): Key, bounds: Bounds) -> [u8; SLOT] {
+/// Encodes a slot: the CRC-32C of the rest, partition, topic id, start, end, the epoch plus one and its start, and zero
+/// padding.
+fn encode((topic, partition): Key, bounds: Bounds, caught_up: CaughtUp) -> [u8; SLOT] {
     let mut slot = [0; SLOT];
     slot[4..8].copy_from_slice(&partition.0.to_be_bytes());
     slot[8..24].copy_from_slice(topic.0.as_bytes());
     slot[24..32].copy_from_slice(&bounds.start.0.to_be_bytes());
     slot[32..40].copy_from_slice(&bounds.end.0.to_be_bytes());
+    slot[40..44].copy_from_slice(&caught_up.epoch.0.wrapping_add(1).to_be_bytes());
+    slot[44..52].copy_from_slice(&caught_up.epoch_start.0.to_be_bytes());
     slot[SLOT - 1] = VERSION;
     let crc = crc_fast::crc32_iscsi(&slot[4..]);
     slot[..4].copy_from_slice(&crc.to_be_bytes());
     slot
 }
 
-fn decode(slot: &[u8; SLOT]) -> Option<(Key, Bounds)> {
+fn decode(slot: &[u8; SLOT]) -> Option<(Key, Bounds, CaughtUp)> {
     let (crc, rest) = slot.split_first_chunk::<4>()?;
     if u32::from_be_bytes(*crc) != crc_fast::crc32_iscsi(rest) {
         return None;
@@ -434,10 +467,13 @@ fn decode(slot: &[u8; SLOT]) -> Option<(Key, Bounds)> {
     let (partition, rest) = rest.split_first_chunk::<4>()?;
     let (topic, rest) = rest.split_first_chunk::<16>()?;
     let (start, rest) = rest.split_first_chunk::<8>()?;
-    let end = rest.first_chunk::<8>()?;
+    let (end, rest) = rest.split_first_chunk::<8>()?;
+    let (epoch, rest) = rest.split_first_chunk::<4>()?;
+    let epoch = LeaderEpoch(i32::from_be_bytes(*epoch).wrapping_sub(1));
     let key = (TopicId(Uuid::from_bytes(*topic)), PartitionIndex(i32::from_be_bytes(*partition)));
     let offset = |bytes: &[u8; 8]| Offset(i64::from_be_bytes(*bytes));
-    Some((key, Bounds { start: offset(start), end: offset(end) }))
+    let caught_up = CaughtUp { epoch, epoch_start: offset(rest.first_chunk::<8>()?) };
+    Some((key, Bounds { start: offset(start), end: offset(end) }, caught_up))
 }
 
 #[cfg(test)]
@@ -467,7 +503,7 @@ mod tests {
             crate::disk::replace_file(&disk, Path::new("/d/log-bounds"), slot).unwrap();
             open(&disk).check_version()
         };
-        let mut slot = encode(ONE, bounds(0, 1));
+        let mut slot = encode(ONE, bounds(0, 1), CaughtUp::NEVER);
         slot[SLOT - 1] = VERSION + 1;
         check(&slot).unwrap();
         let crc = crc_fast::crc32_iscsi(&slot[4..]);
@@ -492,6 +528,22 @@ mod tests {
         disk.crash();
         let known = open(&disk);
         assert_eq!((known.get(ONE.0, ONE.1), known.get(OTHER.0, OTHER.1)), (Some(bounds(0, 4)), None));
+    }
+
+    #[test]
+    fn the_epoch_of_a_log_outlasts_changes_of_its_bounds() {
+        let disk = MemoryDisk::new(5);
+        let known = open(&disk);
+        let caught_up = CaughtUp { epoch: LeaderEpoch(3), epoch_start: Offset(7) };
+        known.note(OTHER.0, OTHER.1, bounds(0, 5));
+        known.note_caught_up(ONE.0, ONE.1, caught_up);
+        known.keep(ONE.0, ONE.1, bounds(0, 10)).unwrap();
+        disk.crash();
+        let known = open(&disk);
+        assert_eq!([ONE, OTHER].map(|key| known.caught_up(key.0, key.1)), [caught_up, CaughtUp::NEVER]);
+        known.forget(ONE.0, ONE.1);
+        known.note(ONE.0, ONE.1, bounds(0, 10));
+        assert_eq!(known.caught_up(ONE.0, ONE.1), CaughtUp::NEVER, "it is another log");
     }
 
     #[test]

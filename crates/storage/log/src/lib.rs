@@ -36,7 +36,7 @@ mod segment;
 mod set_aside;
 mod summaries;
 
-pub use bounds::{Bounds, LogBounds};
+pub use bounds::{Bounds, CaughtUp, LogBounds};
 pub use checkpoint::{CheckpointFile, CheckpointText, MetaProperties};
 pub use clean::{
     Cleaned, Cleaning, Feed, Input, OffsetMap, Recalled, RemoteCleaning, Staged, Staging, StagingArea, Step,

@@ -184,8 +184,19 @@ fn a_mirror_forwards_dead_letters_without_the_rights_of_a_broker() {
 #[test]
 fn every_planted_fault_is_switched_on() {
     let searched = chronik_sim::search::SEARCHES.iter().map(|(fault, ..)| *fault);
-    // The quorum's own model finds the last one.
-    let others = TABLE_FAULTS.map(|(fault, _)| fault).into_iter().chain([PlantedFault::VoteTwice]);
+    // The quorum's own model finds the first, and `cargo elections --without-rules` the others.
+    let in_models = [
+        PlantedFault::VoteTwice,
+        PlantedFault::TrustCrashedReplica,
+        PlantedFault::SkipRollCall,
+        PlantedFault::ForgetLastInSync,
+        PlantedFault::ElectWithoutComparison,
+        PlantedFault::CompareWithoutWaiting,
+        PlantedFault::AwaitKafkasChoice,
+        PlantedFault::RankByLastBatch,
+        PlantedFault::RemoveNeededReplicas,
+    ];
+    let others = TABLE_FAULTS.map(|(fault, _)| fault).into_iter().chain(in_models);
     let switched_on: Vec<_> = searched.chain(others).collect();
     let unused: Vec<_> = PlantedFault::ALL.iter().filter(|fault| !switched_on.contains(fault)).collect();
     assert!(unused.is_empty(), "nothing finds {unused:?}: give each a row in search::SEARCHES, or remove it");

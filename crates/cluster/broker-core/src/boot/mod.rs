@@ -122,6 +122,7 @@ impl BrokerCore {
             deleted: std::collections::BTreeSet::new(),
             load: vec![0; dirs.len().min(options.config.log_dirs.len())],
             pending_deletions: BTreeMap::new(),
+            new_epochs: BTreeMap::new(),
             kept: BTreeMap::new(),
             lost_dirs: options.config.lost_log_dirs.iter().filter_map(|id| uuid_from_text(id)).collect(),
             reported: std::collections::BTreeSet::new(),
@@ -203,6 +204,7 @@ impl BrokerCore {
             readiness: Readiness::new(),
             previous_epoch: metadata.clean_epoch,
             killed_epoch: metadata.lossless_epoch,
+            last_reported: parking_lot::Mutex::default(),
         });
         let coordinators = Arc::new(Coordinators {
             cluster: Arc::clone(&cluster),

@@ -6,12 +6,12 @@
 //!
 //! Chronik's own tagged fields, which Kafka skips, carry the broker's clock and its health report on disks and peers.
 //! The response returns the median clock and the assessment of all reports ([`chronik_runtime::health`]). Others announce
-//! and confirm handovers, and carry the log ends for an election after an unclean stop.
+//! and confirm handovers, and carry the log ends of partitions without a leader.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_metadata::cluster::{Heartbeat, LogEnd};
+use chronik_metadata::cluster::{Heartbeat, LogEnd, LogReport};
 use chronik_runtime::clocks::Reporters;
 use chronik_runtime::health::{Assessment, Report};
 use chronik_types::{Millis, Offset};
@@ -43,13 +43,11 @@ impl ControllerRequest for BrokerHeartbeatRequest {
         let status = code_of(cluster.quorum.heartbeat(command, failure_timeout).await);
         let mut handovers = Vec::new();
         let mut handover_delay = Duration::ZERO;
+        let broker = (self.broker_id, self.broker_epoch);
+        if status.is_ok() {
+            cluster.quorum.report_logs(broker, &self.log_ends.iter().map(log_report).collect::<Vec<_>>());
+        }
         if status.is_ok() && self.handover_interval_ms > 0 {
-            let log_end = |one: &ReplicaLogEnd| {
-                let end = LogEnd { last_epoch: one.last_epoch, offset: one.end_offset };
-                ((one.topic_id, one.partition), (one.leader_epoch, end))
-            };
-            let broker = (self.broker_id, self.broker_epoch);
-            cluster.quorum.report_log_ends(broker.0, broker.1, self.log_ends.iter().map(log_end).collect());
             (handovers, handover_delay) =
                 cluster.quorum.exchange_handovers(broker, duration(self.handover_interval_ms), &ready);
         }
@@ -76,6 +74,12 @@ impl ControllerRequest for BrokerHeartbeatRequest {
             Err(code) => BrokerHeartbeatResponse { error_code: code, ..Default::default() },
         }
     }
+}
+
+fn log_report(sent: &ReplicaLogEnd) -> LogReport {
+    let end = LogEnd { epoch: sent.last_epoch, offset: sent.end_offset, start: sent.start_offset };
+    let end = (end.offset >= Offset::ZERO).then_some(end);
+    LogReport { partition: (sent.topic_id, sent.partition), leader_epoch: sent.leader_epoch, end }
 }
 
 /// Stores a registered broker's health report and assesses it against those of the other brokers.

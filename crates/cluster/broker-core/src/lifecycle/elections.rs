@@ -1,4 +1,4 @@
-//! What a broker's heartbeats contribute to the controller's elections: handovers, and the ends of unverified logs.
+//! What a broker's heartbeats contribute to the controller's elections: handovers, and the logs of partitions without a leader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -61,30 +61,36 @@ impl Lifecycle {
         }
     }
 
-    /// Returns this broker's partitions whose next leader is found by comparing logs.
-    pub(super) fn awaiting_comparison<'a>(
-        &self,
-        image: &'a MetadataImage,
-    ) -> impl Iterator<Item = Located<'a>> {
+    /// Returns this broker's partitions that have no leader.
+    pub(super) fn leaderless<'a>(&self, image: &'a MetadataImage) -> impl Iterator<Item = Located<'a>> {
         let id = self.cluster.node_id();
-        image.state.leaderless().filter(move |(.., it)| it.awaits_comparison() && it.is_compared(id))
+        image.state.leaderless().filter(move |(.., it)| it.replicas.contains(&id))
     }
 
-    /// Returns where the logs of those partitions end.
+    /// Returns where the logs of those partitions end. If they are too many, the next call goes on behind these.
     pub(super) fn log_ends(&self, image: &MetadataImage) -> Vec<ReplicaLogEnd> {
+        let mut last = self.last_reported.lock();
+        let is_later = |(topic, index, _): &Located<'_>| Some((topic.id, *index)) > *last;
+        let later = self.leaderless(image).skip_while(|it| !is_later(it));
+        let earlier = self.leaderless(image).take_while(|it| !is_later(it));
         // The election of a recovery waits for a log that may yet be opened.
         let is_awaited = |(topic, index, it): &Located<'_>| {
             it.rare.awaits_recovery && self.replicas.unserved.has_closed_log((topic.id, *index))
         };
-        let ends = self.awaiting_comparison(image).filter(|it| !is_awaited(it)).take(LOG_ENDS_MAX).map(
-            |(topic, index, registered)| {
-                let end =
-                    self.replicas.partitions.get(topic.id, index).and_then(|partition| partition.log_end());
-                let (last_epoch, end_offset) = end.unwrap_or((LeaderEpoch::NONE, Offset::NONE));
-                let leader_epoch = registered.leader_epoch;
-                ReplicaLogEnd { topic_id: topic.id, partition: index, leader_epoch, last_epoch, end_offset }
-            },
-        );
-        ends.collect()
+        let report = |(topic, index, registered): Located<'_>| {
+            let end = self.replicas.partitions.get(topic.id, index).and_then(|partition| partition.log_end());
+            ReplicaLogEnd {
+                topic_id: topic.id,
+                partition: index,
+                leader_epoch: registered.leader_epoch,
+                last_epoch: end.map_or(LeaderEpoch::NONE, |end| end.epoch),
+                end_offset: end.map_or(Offset::NONE, |end| end.offset),
+                start_offset: end.map_or(Offset::ZERO, |end| end.start),
+            }
+        };
+        let ends: Vec<_> =
+            later.chain(earlier).filter(|it| !is_awaited(it)).take(LOG_ENDS_MAX).map(report).collect();
+        *last = ends.get(LOG_ENDS_MAX - 1).map(|end| (end.topic_id, end.partition));
+        ends
     }
 }

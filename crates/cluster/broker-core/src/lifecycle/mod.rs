@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use chronik_client::peers::Purpose;
 use chronik_config::Endpoint;
-use chronik_metadata::cluster::{Broker, CHRONIK_FEATURE, SUPPORTED_FEATURES, TIER_FEATURE};
+use chronik_metadata::cluster::{Broker, CHRONIK_FEATURE, PartitionKey, SUPPORTED_FEATURES, TIER_FEATURE};
 use chronik_metadata::image::MetadataImage;
 use chronik_runtime::blocking;
 use chronik_runtime::health::{Assessment, tick_interval};
@@ -28,6 +28,7 @@ use chronik_wire::messages::controller_registration_request as of_controller;
 use chronik_wire::messages::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest, ControllerRegistrationRequest,
 };
+use parking_lot::Mutex;
 
 use crate::cluster::Cluster;
 use crate::lifecycle::readiness::{Readiness, Stage};
@@ -52,6 +53,8 @@ pub(crate) struct Lifecycle {
     pub(crate) previous_epoch: BrokerEpoch,
     /// The broker epoch of the previous run if that was killed and its disks show no loss, or else -1.
     pub(crate) killed_epoch: BrokerEpoch,
+    /// The last partition whose log was reported, if that heartbeat had no room for more.
+    pub(crate) last_reported: Mutex<Option<PartitionKey>>,
 }
 
 /// Why a registration attempt failed.
@@ -409,7 +412,7 @@ impl Lifecycle {
             let is_news = |image: &MetadataImage| {
                 image.state.brokers().any(|one| is_leaving(one))
                     || self.replicas.unreported_cordons(image).is_some()
-                    || self.awaiting_comparison(image).next().is_some()
+                    || self.leaderless(image).next().is_some()
                     || self.heartbeat_interval() < most
             };
             if self.cluster.images.end() > reported && is_news(&self.cluster.image()) {

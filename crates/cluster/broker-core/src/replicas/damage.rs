@@ -3,8 +3,8 @@
 //!
 //! The log is first left closed and unchanged, and the broker reports the replica as lost ([`LOST_DIRECTORY`]). That
 //! removes it from the ISR and the eligible leader replicas before this broker may lead anything. Once the image shows
-//! that, the log is opened, truncated at the damage, and refetched from the leader. If no other replica is in sync or
-//! eligible to lead, this one keeps all of its intact batches instead.
+//! that, the log is opened, truncated at the damage, and refetched from the leader. If no other replica that was last
+//! in sync is intact, this one keeps all of its intact batches instead.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -112,8 +112,8 @@ impl Reconcile {
         self.report_assignment(&image, topic, index, None);
     }
 
-    /// Reopens a damaged log once the image shows it as lost, and either another broker leads or no other replica is in
-    /// the ISR or eligible to lead.
+    /// Reopens a damaged log once the image shows it as lost, and either another broker leads or no other replica
+    /// that was last in sync is intact.
     pub(crate) fn reopen_damaged(&mut self, image: &MetadataImage, topic: &Topic, index: PartitionIndex) {
         let key = (topic.id, index);
         let Some(registered) = topic.partition(index).filter(|_| self.is_unopened(key, OpenFailure::Damaged))
@@ -138,7 +138,9 @@ impl Reconcile {
 /// Decides how to open this node's damaged replica; `None` means wait.
 fn next_step(registered: &Registered, node: NodeId, has_directories: bool) -> Option<OnDamage> {
     let counts = |id: &NodeId| registered.isr.contains(id) || registered.rare.elr.contains(id);
-    let others = registered.replicas.iter().any(|id| *id != node && counts(id));
+    let is_intact =
+        |id: NodeId| registered.was_in_sync(id) && registered.directory(id) != Some(LOST_DIRECTORY);
+    let others = registered.replicas.iter().any(|id| *id != node && is_intact(*id));
     let is_reported = match registered.directory(node) {
         Some(directory) if has_directories => directory == LOST_DIRECTORY,
         _ => !counts(&node) || !others,

@@ -106,18 +106,19 @@ impl Reconcile {
             return true;
         }
         if self.is_led_elsewhere(registered) {
-            // A replica in the eligible leader replicas must first be reported as lost, or it could be elected while it
-            // is still empty.
-            return !registered.rare.elr.contains(&self.node);
+            // A replica that counts as complete must first be reported as lost, or it could be elected while it is empty.
+            return registered.isr.contains(&self.node) || !registered.is_complete(self.node);
         }
-        let has_other_copy = registered.isr.iter().chain(&registered.rare.elr).any(|id| *id != self.node);
+        let has_other_copy =
+            registered.replicas.iter().any(|id| *id != self.node && registered.was_in_sync(*id));
         if !has_other_copy && self.reported.insert(missing) {
             let directory_id = uuid_to_text(missing);
             tracing::error!(
                 partition = %format_args!("{}-{index}", topic.name), directory_id,
                 "a log directory is missing, and no other broker has all records of some partitions in it: they stay offline. \
                  Mount its disk, or correct log.dirs, and restart the node. If the disk is lost for good, restart with \
-                 chronik.log.dirs.lost={directory_id}: those partitions then start again empty"
+                 chronik.log.dirs.lost={directory_id}: those partitions then go on with the most complete of their other \
+                 replicas, or empty"
             );
         }
         false

@@ -91,6 +91,7 @@ impl Read<'_> {
         let wanted = PartitionFetch {
             fetch_offset: from,
             high_watermark: chronik_replica::watch::NO_HIGH_WATERMARK,
+            awaits_epoch_start: false,
             cursor: chronik_replica::watch::Cursor::RESTART,
             max_bytes: i32::MAX,
             current_leader_epoch: self.epoch,

@@ -13,7 +13,7 @@ use arc_swap::ArcSwap;
 use chronik_client::suspects::SuspectedBrokers;
 use chronik_config::{BrokerConfig, Validator};
 use chronik_coordinator::engine::Engine;
-use chronik_log::{Folder, OnDamage, Open};
+use chronik_log::{CaughtUp, Folder, OnDamage, Open};
 use chronik_metadata::cluster::{
     ConfigResource, LOST_DIRECTORY, Partition as Registered, RESERVED_DIRECTORIES, ResourceKind, Topic,
     UNAVAILABLE_DIRECTORY,
@@ -21,9 +21,10 @@ use chronik_metadata::cluster::{
 use chronik_metadata::image::{MetadataImage, Published};
 use chronik_quorum::history::History;
 use chronik_replica::dirs::Dir;
-use chronik_replica::partition::{LeaderAssignment, Partition};
+use chronik_replica::partition::{LeaderAssignment, Partition, persist_epochs};
 use chronik_replica::partitions::Partitions;
 use chronik_replica::settings::Settings;
+use chronik_runtime::blocking;
 use chronik_runtime::env::Env;
 use chronik_runtime::health::Health;
 use chronik_runtime::metrics::Metrics;
@@ -90,6 +91,8 @@ pub(crate) struct Reconcile {
     pub(crate) load: Vec<isize>,
     /// Logs queued for deletion, by directory index. Each group is renamed together.
     pub(crate) pending_deletions: BTreeMap<usize, PendingDeletion>,
+    /// The leaders that have yet to record the start of their epoch, by directory index.
+    pub(crate) new_epochs: BTreeMap<usize, Vec<(Arc<Partition>, CaughtUp)>>,
     /// The logs of deleted topics that can be brought back.
     pub(crate) kept: BTreeMap<TopicId, super::kept::KeptLogs>,
     /// `chronik.log.dirs.lost`.
@@ -157,6 +160,7 @@ impl Reconcile {
             }
         }
         self.start_deletions();
+        self.persist_epochs();
         if !delta.brokers.is_empty() {
             self.note_brokers(published);
             let is_in_service = |at: &_| image.state.brokers().any(|broker| serves_at(broker, at));
@@ -231,6 +235,7 @@ impl Reconcile {
         }
         self.start_deletions();
         self.remove_leftovers();
+        self.persist_epochs();
         self.deleted = BTreeSet::new();
         self.metrics.partitions.set(self.partitions.count() as i64);
     }
@@ -252,7 +257,16 @@ impl Reconcile {
         if let Some(Unopened { name, found, .. }) = self.unopened.swap_remove(&(id, index)) {
             self.unclaimed.insert(&name, Box::new(found));
             self.place(&image, topic, index);
+            self.persist_epochs();
             self.metrics.partitions.set(self.partitions.count() as i64);
+        }
+    }
+
+    /// Has the new leaders record their epochs in the background, so that one disk does not hold up another.
+    fn persist_epochs(&mut self) {
+        for logs in std::mem::take(&mut self.new_epochs).into_values() {
+            let env = Arc::clone(&self.env);
+            self.tasks.spawn(async move { blocking::run(&*env, move || persist_epochs(logs)).await });
         }
     }
 
@@ -311,6 +325,12 @@ impl Reconcile {
                 partition.end_mirrored_transactions(self.env.now());
                 // Sync what was fetched as a follower, since it counts toward the high watermark from now on.
                 partition.sync(&self.env);
+            }
+            if let Some(caught_up) = partition.unrecorded_epoch() {
+                self.new_epochs
+                    .entry(partition.dir_index(&self.dirs))
+                    .or_default()
+                    .push((partition, caught_up));
             }
             self.coordinators.leads(&topic.name, topic.id, index, registered.leader_epoch);
             return;

@@ -18,6 +18,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use chronik_calls::balance::Load;
+use chronik_types::{Millis, NodeId};
 
 use crate::machine::{Decision, DecisionContext, Machine};
 use crate::records::Change;
@@ -29,7 +30,7 @@ pub use internal_topics::{
     Deletion, InternalTopic, META_TOPIC, REMOTE_LOG_METADATA_TOPIC, TABLES_TOPIC, can_be_tiered,
     is_internal_topic,
 };
-pub use leadership::STEP_PARTITIONS;
+pub use leadership::{LogEnd, LogReport, LogReports, STEP_PARTITIONS};
 pub use options::ClusterOptions;
 pub use planning::{add_disk_health, add_load};
 pub use random::{Random, Seed};
@@ -42,12 +43,14 @@ pub struct ClusterMachine {
     options: ClusterOptions,
     state: ClusterState,
     load: Arc<Load>,
+    reports: LogReports,
 }
 
 impl ClusterMachine {
     /// Creates a machine that continues from `state`. An empty state is a new cluster.
     pub fn new(options: ClusterOptions, state: ClusterState) -> Self {
-        ClusterMachine { options, state, load: Arc::default() }
+        let reports = LogReports::new(options.session_timeout_ms);
+        ClusterMachine { options, state, load: Arc::default(), reports }
     }
 
     /// Returns the state after all changes applied so far.
@@ -68,6 +71,23 @@ impl ClusterMachine {
 
     pub fn load(&self) -> &Load {
         &self.load
+    }
+
+    /// Notes that a broker was heard at `now`, on the monotonic clock, and the logs that it has reported. Returns the
+    /// command that runs the elections which this may complete.
+    pub fn note_heard(
+        &mut self,
+        broker: NodeId,
+        now: Millis,
+        logs: &[LogReport],
+    ) -> Option<ElectMostComplete> {
+        let partitions = self.reports.note(&self.state, broker, now, logs);
+        (!partitions.is_empty()).then_some(ElectMostComplete { partitions })
+    }
+
+    /// Whether a partition without a leader has several active replicas, and one of them is yet to report its log.
+    pub fn lacks_reports(&self) -> bool {
+        self.reports.are_incomplete(&self.state)
     }
 
     /// Returns the node's settings that decisions depend on.
@@ -102,7 +122,13 @@ impl Machine for ClusterMachine {
 
     fn decide(&self, at: DecisionContext, command: Command) -> Decision<Change, CommandReply> {
         commands::decide(
-            &Context { options: &self.options, state: &self.state, load: &self.load, at },
+            &Context {
+                options: &self.options,
+                state: &self.state,
+                load: &self.load,
+                reports: &self.reports,
+                at,
+            },
             command,
         )
     }
@@ -134,5 +160,6 @@ pub(crate) struct Context<'a> {
     pub(crate) options: &'a ClusterOptions,
     pub(crate) state: &'a ClusterState,
     pub(crate) load: &'a Load,
+    pub(crate) reports: &'a LogReports,
     pub(crate) at: DecisionContext,
 }

@@ -15,6 +15,8 @@ pub struct ClusterOptions {
     /// Everything the node was started with (file, environment, command line), as text by key: the layer below the
     /// dynamic configuration when a change is validated.
     pub file: BTreeMap<String, String>,
+    /// `broker.session.timeout.ms`.
+    pub session_timeout_ms: i64,
     /// The most partitions that one step of a broker event changes; at least 1.
     pub step_partitions: usize,
     /// Whether this node's file system takes names that differ only in case for the same.
@@ -28,6 +30,7 @@ impl Default for ClusterOptions {
             num_partitions: 1,
             default_replication_factor: 1,
             file: BTreeMap::new(),
+            session_timeout_ms: 9000,
             step_partitions: super::STEP_PARTITIONS,
             ignores_case: false,
         }

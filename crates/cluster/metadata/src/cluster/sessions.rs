@@ -5,9 +5,13 @@
 //! registration cannot affect a newer one.
 //!
 //! The shell calls [`Sessions::heard`] for every accepted registration and heartbeat, and [`Sessions::lost`] when a
-//! broker's process is known to be dead. It submits [`super::FenceBrokers`] for the brokers that [`Sessions::expired`]
+//! broker's process is known to be dead. It submits [`super::FenceBrokers`] for the brokers that [`Sessions::to_fence`]
 //! returns, and then calls [`Sessions::forget`]. It also forgets a broker that was allowed to shut down, so that its
 //! next process can register without waiting for the session to expire.
+//!
+//! Before a broker is fenced, a *roll call* finds out which of the others are alive. A broker that got its partitions
+//! would count as having outlived it, and after an outage the survivors would wait for one that never led. The roll call
+//! only decides who is fenced together, so no record depends on its timing.
 
 use std::collections::BTreeMap;
 
@@ -15,12 +19,17 @@ use chronik_types::{BrokerEpoch, Millis, NodeId, Offset};
 
 use super::ClusterState;
 
+/// A living Chronik broker finds a new controller within this time.
+const FIRST_HEARTBEAT_MAX_MS: i64 = 1500;
+
 #[derive(Clone, Copy, Debug)]
 struct Session {
     epoch: BrokerEpoch,
     heard: Millis,
     /// Whether the broker's process is known to be dead.
     lost: bool,
+    /// Whether the broker has shown life since the roll call began.
+    has_answered: bool,
     metadata_offset: Offset,
     /// Where the log ended when the broker entered its controlled shutdown.
     shutdown_offset: Option<Offset>,
@@ -32,13 +41,14 @@ struct Session {
 pub struct Sessions {
     timeout_ms: i64,
     brokers: BTreeMap<NodeId, Session>,
+    is_calling_roll: bool,
 }
 
 impl Sessions {
     /// Creates a new controller's sessions: a fresh one for each unfenced broker. `timeout_ms` is
     /// `broker.session.timeout.ms`.
     pub fn start(state: &ClusterState, timeout_ms: i64, now: Millis) -> Self {
-        let mut sessions = Sessions { timeout_ms, brokers: BTreeMap::new() };
+        let mut sessions = Sessions { timeout_ms, brokers: BTreeMap::new(), is_calling_roll: false };
         for broker in state.brokers().filter(|broker| !broker.fenced) {
             sessions.heard(broker.id, broker.epoch, Offset::NONE, now);
         }
@@ -48,7 +58,14 @@ impl Sessions {
     /// Renews a broker's session after a registration or a heartbeat, and records the metadata offset that it has
     /// applied.
     pub fn heard(&mut self, id: NodeId, epoch: BrokerEpoch, metadata_offset: Offset, now: Millis) {
-        let fresh = Session { epoch, heard: now, lost: false, metadata_offset, shutdown_offset: None };
+        let fresh = Session {
+            epoch,
+            heard: now,
+            lost: false,
+            has_answered: true,
+            metadata_offset,
+            shutdown_offset: None,
+        };
         let session = self.brokers.entry(id).or_insert(fresh);
         if epoch < session.epoch {
             return;
@@ -95,7 +112,48 @@ impl Sessions {
         session.lost || now.0 - session.heard.0 >= self.timeout_ms
     }
 
-    /// Brokers without a heartbeat for too long or known to be dead, to be fenced.
+    /// Whether brokers wait to be fenced until the others have shown life.
+    pub fn is_calling_roll(&self) -> bool {
+        self.is_calling_roll
+    }
+
+    /// Notes a sign of life other than a heartbeat. It names no broker epoch and so could come from a new process, unless
+    /// this session has had a recent heartbeat.
+    pub fn answer_roll_call(&mut self, id: NodeId, now: Millis) {
+        if let Some(session) = self.brokers.get_mut(&id) {
+            session.has_answered |=
+                session.metadata_offset != Offset::NONE && now.0 - session.heard.0 < self.timeout_ms / 3;
+        }
+    }
+
+    /// Returns the brokers to fence now: those whose sessions are over, once every other active Chronik broker has shown
+    /// life since, or is among them. That is not waited for much longer than Kafka's session would have lasted.
+    /// `own` is the controller's node.
+    pub fn to_fence(&mut self, state: &ClusterState, own: NodeId, now: Millis) -> Vec<(NodeId, BrokerEpoch)> {
+        let is_active = |id: NodeId| state.broker(id).is_some_and(|broker| broker.is_active());
+        let expired = self.brokers.iter().filter(|(id, it)| self.is_expired(it, now) && is_active(**id));
+        let limit = expired.map(|(_, session)| session.heard.0 + self.timeout_ms + self.timeout_ms / 3).min();
+        let was_calling = std::mem::take(&mut self.is_calling_roll);
+        if limit.is_none_or(|limit| now.0 >= limit) || chronik_types::planted!(SkipRollCall) {
+            return self.expired(now);
+        }
+        if !was_calling {
+            self.brokers.values_mut().for_each(|session| session.has_answered = false);
+        }
+        self.answer_roll_call(own, now);
+        for (id, session) in &mut self.brokers {
+            let is_asked = state.broker(*id).is_some_and(|broker| broker.is_active() && broker.is_chronik());
+            if is_asked && !session.has_answered {
+                let silence_ms = now.0 - session.heard.0;
+                session.lost |=
+                    session.metadata_offset == Offset::NONE && silence_ms >= FIRST_HEARTBEAT_MAX_MS;
+                self.is_calling_roll |= !session.lost && silence_ms < self.timeout_ms;
+            }
+        }
+        if self.is_calling_roll { Vec::new() } else { self.expired(now) }
+    }
+
+    /// Brokers without a heartbeat for too long or known to be dead.
     pub fn expired(&self, now: Millis) -> Vec<(NodeId, BrokerEpoch)> {
         let expired = self.brokers.iter().filter(|(_, session)| self.is_expired(session, now));
         expired.map(|(id, session)| (*id, session.epoch)).collect()

@@ -172,11 +172,7 @@ impl ImageDelta {
     fn note_cleared_elrs(&mut self, before: &ClusterState, name: &str) {
         let all = name.is_empty().then(|| before.topics());
         for topic in all.into_iter().flatten().chain(before.topic_named(name)) {
-            let has_elr = topic
-                .partitions
-                .iter()
-                .filter(|(_, p)| !p.rare.elr.is_empty() || !p.rare.last_known_elr.is_empty());
-            for (index, _) in has_elr {
+            for (index, _) in topic.partitions.iter().filter(|(_, it)| it.has_eligibility()) {
                 self.partitions.insert((topic.id, *index));
             }
         }

@@ -79,7 +79,7 @@ pub enum Cause {
     PreferredElection,
     /// A replica that was not in sync was elected: records may be lost.
     UncleanElection,
-    /// The most complete of the eligible replicas was elected, after all of them had stopped uncleanly.
+    /// The replicas compared their logs, and the most complete one was elected.
     MostCompleteElected,
     /// The most complete replica was elected, after the quorum was recovered.
     Recovered,
@@ -126,7 +126,8 @@ pub(super) fn of(step: &Step, events: &[(Place, BrokerEvent)]) -> Cause {
         // Report an unclean election ahead of any other cause, because records may have been lost.
         return Cause::UncleanElection;
     }
-    if before.awaits_comparison() && after.has_leader() && events.is_empty() {
+    let is_compared = !before.awaits(after.leader) || !before.is_complete(after.leader);
+    if !before.has_leader() && after.has_leader() && is_compared && events.is_empty() {
         return if before.rare.awaits_recovery { Cause::Recovered } else { Cause::MostCompleteElected };
     }
     if step.balancer_reason.is_some() && !after.is_reassigning() {

@@ -198,11 +198,8 @@ impl Why {
     }
 
     fn clear_elr(&mut self, place: Place) {
-        let has_elr = |now: &&Partition| !now.rare.elr.is_empty() || !now.rare.last_known_elr.is_empty();
-        let Some(mut after) = self.now.as_ref().filter(has_elr).cloned() else { return };
-        after.rare.elr.clear();
-        after.rare.last_known_elr.clear();
-        after.partition_epoch.0 += 1;
+        let Some(mut after) = self.now.clone().filter(Partition::has_eligibility) else { return };
+        after.clear_eligibility();
         self.note(place, Cause::EligibilityCleared, Some(after));
     }
 

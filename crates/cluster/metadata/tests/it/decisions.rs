@@ -142,7 +142,7 @@ fn command(line: &str, topic: TopicId) -> Command {
             AssignReplicasToDirs { broker, broker_epoch, directories }.into()
         }
         "balance" => BalanceLeaders.into(),
-        "unclean" => ElectUncleanLeaders.into(),
+        "unclean" => crate::support::all_leaderless(state).into(),
         other => panic!("{other}"),
     }
 }
@@ -171,7 +171,7 @@ fn shown(reply: CommandReply) -> String {
         CommandReply::FenceBrokers(result) | CommandReply::UnregisterBroker(result) => {
             or_code(result.map(|()| String::new()))
         }
-        CommandReply::BalanceLeaders(_) | CommandReply::ElectUncleanLeaders(_) => String::new(),
+        CommandReply::BalanceLeaders(_) | CommandReply::ElectMostComplete(()) => String::new(),
         other => panic!("{other:?}"),
     }
 }

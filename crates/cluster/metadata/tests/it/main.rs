@@ -8,6 +8,7 @@ mod balance;
 mod cluster;
 mod compacted_tiering;
 mod decisions;
+mod elections;
 mod internal_topics;
 mod kafka_log;
 mod kept_settings;

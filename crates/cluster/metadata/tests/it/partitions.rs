@@ -1,12 +1,9 @@
 //! Scripted tests of partition changes: elections, reassignments, broker failures and eligible leader replicas.
 
-use std::sync::Arc;
-
 use crate::support::*;
 use chronik_config::AlterOp;
 use chronik_metadata::cluster::*;
-use chronik_metadata::records::FeatureRangeRecord;
-use chronik_types::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex};
+use chronik_types::{BrokerEpoch, ErrorCode, NodeId, PartitionIndex};
 use expect_test::{Expect, expect};
 use uuid::Uuid;
 
@@ -14,7 +11,7 @@ fn assert_transcript(cluster: &Cluster, expected: &Expect) {
     expected.assert_eq(&cluster.transcript);
 }
 
-fn nodes(ids: &[i32]) -> Vec<NodeId> {
+pub fn nodes(ids: &[i32]) -> Vec<NodeId> {
     ids.iter().copied().map(NodeId).collect()
 }
 
@@ -29,18 +26,18 @@ fn with_topic(brokers: i32, replicas: &[&[i32]]) -> Cluster {
 }
 
 impl Cluster {
-    fn fence(&mut self, id: i32) {
+    pub fn fence(&mut self, id: i32) {
         let epoch = self.epoch(id);
         self.ask(FenceBrokers::one(NodeId(id), epoch)).unwrap();
     }
 
-    fn beat(&mut self, id: i32) {
+    pub fn beat(&mut self, id: i32) {
         let epoch = self.epoch(id);
         self.ask(heartbeat(id, epoch)).unwrap();
     }
 
     /// Registers a new process of the broker. `clean` is whether the previous one shut down cleanly.
-    fn restart(&mut self, id: i32, clean: bool) {
+    pub fn restart(&mut self, id: i32, clean: bool) {
         let previous_epoch = if clean { self.epoch(id) } else { BrokerEpoch(-1) };
         let incarnation = Uuid::from_u128(1000 + self.leader.end().0 as u128);
         let again =
@@ -49,33 +46,7 @@ impl Cluster {
         self.beat(id);
     }
 
-    /// Registers a new process of a Chronik broker that was killed, and whose disks show no loss.
-    fn restart_killed(&mut self, id: i32) {
-        self.restart_chronik(RegisterBroker { killed_epoch: self.epoch(id), ..registration(id) });
-    }
-
-    fn restart_chronik(&mut self, mut command: RegisterBroker) {
-        let id = command.id.0;
-        let name = name(CHRONIK_FEATURE.name);
-        command.features.push(FeatureRangeRecord { name, max_supported_version: 1, ..Default::default() });
-        let incarnation = Uuid::from_u128(1000 + self.leader.end().0 as u128);
-        self.ask(RegisterBroker { incarnation, session_is_valid: false, ..command }).unwrap();
-        self.beat(id);
-    }
-
-    /// Has the logs of partition 0 compared. Each running broker comes with its last epoch and end, if it has reported.
-    fn compare(&mut self, has_waited: bool, running: &[(i32, Option<(i32, i64)>)]) -> Partition {
-        let key = (self.state().topic_id("t").unwrap(), PartitionIndex(0));
-        let epoch = self.partition("t", 0).leader_epoch;
-        let report =
-            |(last, end)| (key, (epoch, LogEnd { last_epoch: LeaderEpoch(last), offset: Offset(end) }));
-        let reports =
-            running.iter().map(|(id, end)| (NodeId(*id), Arc::new(end.map(report).into_iter().collect())));
-        self.ask(ElectMostComplete { broker: NodeId(running[0].0), has_waited, running: reports.collect() });
-        self.partition("t", 0).clone()
-    }
-
-    fn propose(&mut self, index: i32, isr: &[i32]) -> Option<ErrorCode> {
+    pub fn propose(&mut self, index: i32, isr: &[i32]) -> Option<ErrorCode> {
         let now = self.partition("t", index);
         let proposal = ProposedIsr {
             topic: self.state().topic_id("t").unwrap(),
@@ -99,18 +70,18 @@ impl Cluster {
         answer
     }
 
-    fn set(&mut self, key: &str, value: &str) {
+    pub fn set(&mut self, key: &str, value: &str) {
         let operations = vec![(name(key), AlterOp::Set, Some(name(value)))];
         let resources = vec![(ConfigResource::topic("t"), operations)];
         self.ask(AlterConfigs { principal: None, resources, validate_only: false });
     }
 
-    fn elect(&mut self, election: Election, partitions: &[i32]) {
+    pub fn elect(&mut self, election: Election, partitions: &[i32]) {
         let indexes = partitions.iter().copied().map(PartitionIndex).collect();
         self.ask(ElectLeaders { election, partitions: Some(vec![(name("t"), indexes)]) });
     }
 
-    fn reassign(&mut self, index: i32, replicas: Option<&[i32]>) {
+    pub fn reassign(&mut self, index: i32, replicas: Option<&[i32]>) {
         let moves = vec![(PartitionIndex(index), replicas.map(nodes))];
         let topics = vec![(name("t"), moves)];
         self.ask(AlterPartitionReassignments {
@@ -184,11 +155,11 @@ fn an_unclean_election_is_asked_for_or_configured() {
     // The ELR is still empty, because an ISR of one meets `min.insync.replicas`.
     cluster.fence(1);
     cluster.elect(Election::Preferred, &[0]);
-    cluster.ask(ElectUncleanLeaders);
+    cluster.ask(all_leaderless(cluster.state()));
     cluster.elect(Election::Unclean, &[0]);
     cluster.elect(Election::Unclean, &[0]);
     cluster.set("unclean.leader.election.enable", "true");
-    cluster.ask(ElectUncleanLeaders);
+    cluster.ask(all_leaderless(cluster.state()));
     assert_eq!(cluster.state().leaderless().count(), 0);
     assert_transcript(
         &cluster,
@@ -200,14 +171,14 @@ fn an_unclean_election_is_asked_for_or_configured() {
         22 BROKER_REGISTRATION_CHANGE_RECORD v0 1 fenced=1 in_controlled_shutdown=0
         -> Ok(())
         -> [("t", [(0, Err(CommandError { code: PREFERRED_LEADER_NOT_AVAILABLE, message: Some("The first replica is down or not in sync.") }))])]
-        -> Elected { partitions: 0, more: false }
+        -> ()
         23 PARTITION_CHANGE_RECORD v2 vdcyJi_rTpWiIKg5ex3Nrw-0 isr=[2] elr=[] last_known_elr=[] leader=2 recovering=true
         -> [("t", [(0, Ok(()))])]
         -> [("t", [(0, Err(CommandError { code: ELECTION_NOT_NEEDED, message: Some("This election would not change the leader.") }))])]
         24 CONFIG_RECORD v0 resource_type: 2, resource_name: "t", name: "unclean.leader.election.enable", value: Some("true")
         -> [(Topic("t"), Ok(()))]
         25 PARTITION_CHANGE_RECORD v2 vdcyJi_rTpWiIKg5ex3Nrw-1 isr=[3] elr=[] last_known_elr=[] leader=3 recovering=true
-        -> Elected { partitions: 1, more: false }
+        -> ()
     "#]],
     );
 }
@@ -270,153 +241,6 @@ fn replicas_that_left_below_the_minimum_stay_eligible() {
         30 PARTITION_CHANGE_RECORD v2 vdcyJi_rTpWiIKg5ex3Nrw-0 isr=[2, 3] elr=[]
     "#]],
     );
-}
-
-/// All three replicas are eligible and down. Broker 1 has led last.
-fn after_an_outage() -> Cluster {
-    let mut cluster = with_topic(3, &[&[1, 2, 3]]);
-    cluster.set("min.insync.replicas", "3");
-    for id in [3, 2, 1] {
-        cluster.fence(id);
-    }
-    cluster
-}
-
-#[test]
-fn a_killed_replica_waits_for_one_that_has_stopped_cleanly() {
-    let mut cluster = after_an_outage();
-    cluster.restart_killed(1);
-    cluster.fence(1);
-    cluster.restart_chronik(RegisterBroker { previous_epoch: cluster.epoch(1), ..registration(1) });
-    assert!(!cluster.compare(true, &[(1, Some((0, 100)))]).has_leader(), "a clean restart verifies nothing");
-    cluster.restart(3, true);
-    assert_eq!(cluster.partition("t", 0).leader, NodeId(3));
-    assert_eq!(cluster.propose(0, &[3, 1]), None);
-    assert!(cluster.partition("t", 0).rare.unverified.is_empty());
-}
-
-#[test]
-fn of_killed_replicas_the_most_complete_is_elected() {
-    let mut cluster = after_an_outage();
-    for id in 1..=3 {
-        cluster.restart_killed(id);
-    }
-    assert!(!cluster.compare(true, &[(1, Some((0, 900))), (2, Some((1, 500))), (3, None)]).has_leader());
-    let elected = cluster.compare(true, &[(1, Some((0, 900))), (2, Some((1, 500))), (3, Some((1, 500)))]);
-    assert_eq!((elected.leader, elected.recovering), (NodeId(2), false));
-}
-
-#[test]
-fn an_election_without_the_other_eligible_replicas_is_unclean() {
-    let mut cluster = after_an_outage();
-    for id in 1..=3 {
-        cluster.restart_killed(id);
-    }
-    assert!(!cluster.compare(true, &[(2, Some((0, 5))), (3, Some((0, 5)))]).has_leader(), "1 has led last");
-    let with_last_leader = [(1, Some((0, 4))), (3, Some((0, 5)))];
-    let before = cluster.compare(false, &with_last_leader);
-    assert!(before.is_unclean_election(&cluster.compare(true, &with_last_leader)));
-
-    let mut cluster = after_an_outage();
-    cluster.restart_killed(2);
-    let before = cluster.partition("t", 0).clone();
-    cluster.elect(Election::Unclean, &[0]);
-    assert!(before.is_unclean_election(&cluster.partition("t", 0)));
-}
-
-#[test]
-fn the_only_eligible_replica_has_nobody_to_wait_for() {
-    for replicas in [&[1, 2][..], &[1]] {
-        let mut cluster = with_topic(2, &[replicas]);
-        cluster.fence(2);
-        cluster.fence(1);
-        cluster.restart_killed(1);
-        let partition = cluster.partition("t", 0);
-        assert_eq!((partition.leader, partition.recovering), (NodeId(1), false));
-    }
-}
-
-#[test]
-fn the_only_eligible_replica_is_compared_with_a_last_leader_that_may_have_lost_records() {
-    for (end_of_last_leader, leader) in [(4, 2), (5, 2), (6, 1)] {
-        let mut cluster = with_topic(2, &[&[1, 2]]);
-        cluster.set("min.insync.replicas", "2");
-        cluster.fence(2);
-        cluster.fence(1);
-        cluster.restart_killed(2);
-        cluster.restart_chronik(registration(1));
-        assert!(!cluster.compare(true, &[(2, Some((0, 5))), (1, None)]).has_leader());
-        let elected = cluster.compare(false, &[(2, Some((0, 5))), (1, Some((0, end_of_last_leader)))]);
-        assert_eq!((elected.leader, elected.recovering), (NodeId(leader), false));
-    }
-}
-
-#[test]
-fn a_log_whose_records_were_all_deleted_is_more_complete_than_an_old_copy() {
-    let mut cluster = after_an_outage();
-    for id in 1..=3 {
-        cluster.restart_killed(id);
-    }
-    cluster.set("min.insync.replicas", "2");
-    assert!(cluster.partition("t", 0).awaits_comparison(), "a change of the minimum verifies nothing");
-    let elected = cluster.compare(false, &[(1, Some((0, 100))), (2, Some((-1, 900))), (3, Some((-1, 0)))]);
-    assert_eq!(elected.leader, NodeId(2));
-}
-
-#[test]
-fn a_leader_that_has_outlived_the_others_is_waited_for_until_it_is_unregistered() {
-    let mut cluster = with_topic(3, &[&[1, 2, 3]]);
-    cluster.set("min.insync.replicas", "2");
-    assert_eq!(cluster.propose(0, &[1]), None);
-    for id in [2, 3, 1] {
-        cluster.fence(id);
-    }
-    cluster.restart_killed(2);
-    cluster.restart_killed(3);
-    let reports = [(2, Some((0, 5))), (3, Some((0, 5)))];
-    assert!(!cluster.compare(true, &reports).has_leader());
-    cluster.ask(UnregisterBroker { id: NodeId(1) }).unwrap();
-    let elected = cluster.compare(false, &reports);
-    assert_eq!((elected.leader, elected.rare.was_leader_alone), (NodeId(2), false));
-}
-
-#[test]
-fn a_broker_that_was_unregistered_first_is_not_waited_for() {
-    let mut cluster = after_an_outage();
-    for id in [2, 3] {
-        cluster.ask(UnregisterBroker { id: NodeId(id) }).unwrap();
-    }
-    cluster.restart_killed(1);
-    assert_eq!(cluster.partition("t", 0).leader, NodeId(1));
-}
-
-#[test]
-fn an_unverified_replica_that_goes_back_to_kafka_is_not_eligible() {
-    let mut cluster = after_an_outage();
-    cluster.restart_killed(2);
-    cluster.fence(2);
-    cluster.restart(2, true);
-    assert_eq!(cluster.partition("t", 0).rare.elr, nodes(&[1, 3]));
-
-    let mut cluster = after_an_outage();
-    cluster.restart(1, false);
-    cluster.restart_killed(2);
-    cluster.restart_killed(3);
-    let elected = cluster.compare(true, &[(2, Some((0, 5))), (3, Some((0, 5)))]);
-    assert!(elected.recovering, "the last leader runs Kafka, and may have more");
-}
-
-#[test]
-fn two_of_three_replicas_that_died_together_do_not_wait_for_ever() {
-    let mut cluster = with_topic(3, &[&[1, 2, 3]]);
-    let brokers = [1, 2, 3].map(|id| (NodeId(id), cluster.epoch(id))).to_vec();
-    cluster.ask(FenceBrokers { brokers }).unwrap();
-    cluster.restart_killed(2);
-    cluster.restart_killed(3);
-    let reports = [(2, Some((0, 4))), (3, Some((0, 5)))];
-    let before = cluster.compare(false, &reports);
-    let after = cluster.compare(true, &reports);
-    assert!(after.leader == NodeId(3) && before.is_unclean_election(&after));
 }
 
 #[test]

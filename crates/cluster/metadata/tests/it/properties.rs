@@ -141,7 +141,7 @@ impl Move {
                 AssignReplicasToDirs { broker: NodeId(self.broker), broker_epoch: epoch, directories }.into()
             }
             17 if self.flag(0) => UnregisterBroker { id }.into(),
-            17 => ElectUncleanLeaders.into(),
+            17 => all_leaderless(state).into(),
             18 => BalanceLeaders.into(),
             19 => {
                 CreateMetaTopic { expected: vec![id], led_ms: self.number.into(), grace_ms: 3, seed }.into()

@@ -256,6 +256,7 @@ mod tests {
         PartitionFetch {
             fetch_offset: Offset(offset),
             high_watermark: crate::watch::NO_HIGH_WATERMARK,
+            awaits_epoch_start: false,
             cursor: crate::watch::Cursor::RESTART,
             max_bytes: 1000,
             current_leader_epoch: LeaderEpoch::NONE,

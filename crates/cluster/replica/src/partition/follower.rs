@@ -29,6 +29,8 @@ pub struct Position {
     pub start: Offset,
     /// The leader's last high watermark while consumers read from this follower, and otherwise [`NO_HIGH_WATERMARK`].
     pub high_watermark: Offset,
+    /// Whether the log does not show yet that it has reached the leader's epoch.
+    pub awaits_epoch_start: bool,
 }
 
 /// What a leader sent for a partition.
@@ -149,7 +151,8 @@ impl Partition {
         } else {
             following.leader_high_watermark
         };
-        Some(Position { end: log.end_offset(), last_epoch, start, high_watermark })
+        let awaits_epoch_start = state.caught_up_epoch(log) < epoch;
+        Some(Position { end: log.end_offset(), last_epoch, start, high_watermark, awaits_epoch_start })
     }
 
     /// Applies a fetch response from the leader of `epoch`.

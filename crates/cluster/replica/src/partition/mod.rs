@@ -10,6 +10,7 @@
 
 mod abort;
 mod acknowledge;
+mod caught_up;
 mod changes;
 mod follower;
 mod gauges;
@@ -35,7 +36,7 @@ mod verification;
 use std::sync::Arc;
 
 use arc_swap::{ArcSwap, Guard};
-use chronik_log::{AppendError, Bounds, Log, LogBounds, LogError};
+use chronik_log::{AppendError, Bounds, CaughtUp, Log, LogBounds, LogError};
 use chronik_runtime::metrics::{Metrics, Traffic};
 use chronik_types::{
     ErrorCode, LeaderEpoch, Millis, Offset, PartitionEpoch, PartitionIndex, Sparse, TopicId, TopicPartition,
@@ -50,6 +51,7 @@ use crate::view::ReplicaView;
 use crate::watch::{PartitionEvent, Watch};
 
 pub use acknowledge::{Acknowledgement, HANDOVER_PAUSE_MAX, Standing};
+pub use caught_up::persist_epochs;
 pub use follower::{CopyError, CopyOutcome, Fetched, Position};
 pub use isr::Proposal;
 pub use leader::{AppendOutcome, LeaderAssignment};
@@ -93,6 +95,8 @@ struct State {
     leader_epoch: LeaderEpoch,
     partition_epoch: PartitionEpoch,
     high_watermark: Offset,
+    /// As recorded on disk.
+    caught_up: CaughtUp,
     /// Whether a truncation is being prepared. No fetched records are appended until it is done or cancelled.
     is_truncating: bool,
     sync: Sync,
@@ -169,6 +173,7 @@ impl Partition {
             leader_epoch: LeaderEpoch::NONE,
             partition_epoch: PartitionEpoch(-1),
             high_watermark,
+            caught_up: dir.bounds.caught_up(topic_id, name.partition),
             is_truncating: false,
             sync: Sync::Idle,
             is_sync_owed: false,
@@ -294,13 +299,6 @@ impl Partition {
     /// Returns the leader epoch of the current role.
     pub fn leader_epoch(&self) -> LeaderEpoch {
         self.state.lock().leader_epoch
-    }
-
-    /// Returns the leader epoch of the log's last batch, or -1, and its end offset. `None` once it is closed.
-    pub fn log_end(&self) -> Option<(LeaderEpoch, Offset)> {
-        self.read_log(|log| {
-            (log.epoch_at(log.end_offset().plus(-1)).unwrap_or(LeaderEpoch::NONE), log.end_offset())
-        })
     }
 
     /// Handles a failed read at offset `at` that was planned in `epoch`, and returns the error code for the client.
@@ -516,6 +514,7 @@ impl State {
                 let others = leading.others.iter().filter(|replica| isr.contains(&replica.id));
                 Some(others.fold(own, |least, replica| least.min(replica.end)))
             }
+            Role::Leader(leading) if own <= leading.epoch_start && self.unrecorded_epoch().is_some() => None,
             Role::Leader(leading) => leading.committed(own, self.settings.min_in_sync(leading.replicas())),
             Role::Follower(following) => Some(following.leader_high_watermark.min(own)),
         };

@@ -319,6 +319,9 @@ impl State {
         replica.eligible = follower.eligible;
         replica.end =
             if chronik_types::planted!(CommitSent) { wanted.read_offset() } else { wanted.fetch_offset };
+        if wanted.awaits_epoch_start && leading.epoch_start > Offset::ZERO {
+            replica.end = replica.end.min(self.high_watermark).min(leading.epoch_start.plus(-1));
+        }
         replica.start = wanted.log_start_offset;
         replica.heard = Some(follower.heard.clone());
         // In a stream, several fetches arrive before the one that confirms what an earlier one was sent.

@@ -198,6 +198,7 @@ fn wanted(epoch: i32, offset: i64, last_epoch: i32) -> PartitionFetch {
     PartitionFetch {
         fetch_offset: Offset(offset),
         high_watermark: crate::watch::NO_HIGH_WATERMARK,
+        awaits_epoch_start: false,
         cursor: crate::watch::Cursor::RESTART,
         max_bytes: 1 << 20,
         current_leader_epoch: LeaderEpoch(epoch),

@@ -33,6 +33,9 @@ async fn handle(context: RequestContext, request: Request) -> Response {
             return refused(version, partitions, &CommandError::new(ErrorCode::InvalidRequest, message));
         }
     };
+    if election == Election::Unclean {
+        cluster.quorum.await_log_reports().await;
+    }
     match cluster.ask_and_load(ElectLeaders { election, partitions: partitions.clone() }).await {
         Ok(results) => Response { replica_election_results: answered(&results), ..Default::default() },
         Err(code) => refused(version, partitions, &CommandError::code(code)),

@@ -20,6 +20,8 @@ pub use response::{
 
 /// The tag of each field for streamed replication (docs/design/replication.md), which Kafka skips.
 const STREAM_TAG: u32 = 10_000;
+/// The tag of the fields by which a follower learns where the leader's epoch starts.
+const EPOCH_START_TAG: u32 = 10_001;
 /// The first version with those fields.
 const STREAM_VERSION: i16 = 18;
 /// The requests of a stream that a leader keeps unanswered, and so the responses that it can send ahead.

@@ -6,7 +6,7 @@ use chronik_types::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionIndex};
 use smallvec::SmallVec;
 use uuid::Uuid;
 
-use super::{STREAM_TAG, STREAM_VERSION};
+use super::{EPOCH_START_TAG, STREAM_TAG, STREAM_VERSION};
 use crate::body::RequestBody;
 use crate::messages::{self, Message};
 use crate::topic::TopicKey;
@@ -88,6 +88,8 @@ pub struct FetchPartition {
     pub high_watermark: Offset,
     /// In a stream (v18, tagged): whether the leader goes on behind what it has sent, instead of at `fetch_offset`.
     pub sends_ahead: bool,
+    /// Whether a follower has yet to record that it has reached the leader's epoch (v18, tagged).
+    pub awaits_epoch_start: bool,
 }
 
 /// Partitions that leave the fetch session.
@@ -185,12 +187,16 @@ fn partition(body: &mut Reader, version: i16) -> Result<FetchPartition, DecodeEr
         replica_directory_id: Uuid::nil(),
         high_watermark: Offset(i64::MAX),
         sends_ahead: false,
+        awaits_epoch_start: false,
     };
     body.tags(|tag, body| {
         match tag {
             0 if version >= 17 => partition.replica_directory_id = body.uuid("replica directory id")?,
             1 if version >= 18 => partition.high_watermark = Offset(body.i64("high watermark")?),
             STREAM_TAG if version >= STREAM_VERSION => partition.sends_ahead = body.bool("sends ahead")?,
+            EPOCH_START_TAG if version >= STREAM_VERSION => {
+                partition.awaits_epoch_start = body.bool("awaits epoch start")?
+            }
             _ => return Ok(false),
         }
         Ok(true)

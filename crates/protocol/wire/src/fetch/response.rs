@@ -5,7 +5,7 @@ use chronik_types::codec::{EncodeError, Writer};
 use chronik_types::{ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerId};
 use smallvec::SmallVec;
 
-use super::{STREAM_TAG, STREAM_VERSION};
+use super::{EPOCH_START_TAG, STREAM_TAG, STREAM_VERSION};
 use crate::body::ResponseBody;
 use crate::file_range::FileRange;
 use crate::header::RequestHeader;
@@ -67,6 +67,8 @@ pub struct FetchedPartition {
     pub records: Records,
     /// In a stream (v18, tagged): the offset that was read from. In a compacted log the records may start later.
     pub continued_offset: Option<Offset>,
+    /// Where the leader's epoch starts, for a follower that awaits that (v18, tagged).
+    pub epoch_start: Option<Offset>,
 }
 
 /// A transaction whose records are to be skipped.
@@ -137,6 +139,7 @@ impl FetchedPartition {
             preferred_read_replica: NodeId::NONE,
             records: Records::EMPTY,
             continued_offset: None,
+            epoch_start: None,
         }
     }
 }
@@ -263,12 +266,14 @@ fn write_partition(
     if version < 12 {
         return;
     }
-    let continued_offset = partition.continued_offset.filter(|_| version >= STREAM_VERSION);
+    let [continued_offset, epoch_start] = [partition.continued_offset, partition.epoch_start]
+        .map(|offset| offset.filter(|_| version >= STREAM_VERSION));
     let tags = [
         partition.diverging_epoch.is_some(),
         partition.current_leader.is_some(),
         partition.snapshot_id.is_some(),
         continued_offset.is_some(),
+        epoch_start.is_some(),
     ];
     out.tag_count(tags.iter().filter(|&&set| set).count() as u32);
     // Each is two numbers and an empty tag list; only their order and widths differ.
@@ -290,9 +295,11 @@ fn write_partition(
         out.i32(epoch.0);
         out.tag_count(0);
     }
-    if let Some(offset) = continued_offset {
-        out.tag(STREAM_TAG, 8);
-        out.i64(offset.0);
+    for (tag, offset) in [(STREAM_TAG, continued_offset), (EPOCH_START_TAG, epoch_start)] {
+        if let Some(offset) = offset {
+            out.tag(tag, 8);
+            out.i64(offset.0);
+        }
     }
 }
 

@@ -195,6 +195,7 @@ impl Fetcher {
             self.session.lost();
         }
         let position = partition::Position {
+            awaits_epoch_start: false,
             end: position.fetch_offset(),
             last_epoch: position.last_epoch(),
             start: Offset::NONE,

@@ -90,7 +90,8 @@ impl Reconcile {
                     self.unopened.swap_remove(&(topic.id, index));
                 }
                 let Some(partition) = self.partitions.get(topic.id, index) else { continue };
-                if *count >= FOLDERS_MAX && partition.log_end().is_some_and(|(_, end)| end == Offset::ZERO) {
+                if *count >= FOLDERS_MAX && partition.log_end().is_some_and(|end| end.offset == Offset::ZERO)
+                {
                     continue;
                 }
                 let log = partition.close();

@@ -3,11 +3,12 @@
 
 use std::sync::Arc;
 
-use chronik_log::EpochEnd;
 use chronik_log::disk::scheduler::Work;
+use chronik_log::{CaughtUp, EpochEnd};
 use chronik_records::batch::{BatchError, Message, Verified, verify};
 use chronik_replica::partition::{
-    CopyError, CopyOutcome, Fetched, Partition, Position, make_durable_together, persist_starts,
+    CopyError, CopyOutcome, Fetched, Partition, Position, make_durable_together, persist_epochs,
+    persist_starts,
 };
 use chronik_runtime::blocking;
 use chronik_runtime::env::Urgency;
@@ -53,6 +54,8 @@ pub(super) struct Round {
     /// The size of the records, including void ones.
     bytes: usize,
     syncs: ByKey<Arc<Partition>>,
+    /// The logs that have reached the start of their leader's epoch.
+    caught_up: Vec<(Arc<Partition>, CaughtUp)>,
     diverged: Vec<(Key, Option<EpochEnd>)>,
     starting_over: Vec<(Key, Offset, Option<Verified>)>,
     /// The partitions that go to the catch-up fetcher, or back from it.
@@ -86,7 +89,11 @@ impl Fetcher {
                 } else {
                     verify(records)
                 };
-                match self.take(key, epoch, &data, records, &mut round.backlog_bytes) {
+                let follow_up = self.take(key, epoch, &data, records, &mut round.backlog_bytes);
+                if matches!(follow_up, FollowUp::Unchanged(_) | FollowUp::Updated | FollowUp::Appended(_)) {
+                    self.note_epoch_start(key, data.epoch_start, round);
+                }
+                match follow_up {
                     FollowUp::Void => {
                         chronik_types::mark!(StreamVoided, is_streamed);
                         continue;
@@ -131,6 +138,15 @@ impl Fetcher {
         }
     }
 
+    /// Has a round record that a log, which agrees with its leader's, has reached the start of that leader's epoch.
+    fn note_epoch_start(&mut self, key: Key, epoch_start: Offset, round: &mut Round) {
+        let Some(one) = self.followed.get(&key).filter(|_| epoch_start > Offset::ZERO) else { return };
+        if one.partition.received(one.epoch).is_some_and(|position| position.end >= epoch_start) {
+            round.caught_up.push((Arc::clone(&one.partition), CaughtUp { epoch: one.epoch, epoch_start }));
+            self.mark_due(key);
+        }
+    }
+
     /// Whether the follower replication quota applies to a partition now. What is sent ahead would escape it.
     fn may_be_held_back(&self, key: Key) -> bool {
         self.followed.get(&key).is_some_and(|one| !one.is_in_sync && self.is_throttled(&one.partition))
@@ -148,7 +164,7 @@ impl Fetcher {
 
     /// Makes a round's appends durable, and then does what has had to wait for that.
     pub(super) async fn finish(&mut self, round: Round) {
-        let Round { syncs, diverged, starting_over, mut leaving, joining, .. } = round;
+        let Round { syncs, caught_up, diverged, starting_over, mut leaving, joining, .. } = round;
         // Their commits wait for this fetcher from its next confirmation on, and so would wait for the others' backlog.
         if !joining.is_empty()
             && self.followed.iter().any(|(_, one)| !one.is_in_sync && one.paused_until.is_none())
@@ -161,6 +177,9 @@ impl Fetcher {
             }
         }
         self.persist_log_starts().await;
+        if !caught_up.is_empty() {
+            blocking::run(&*self.replicas.cluster.env, move || persist_epochs(caught_up)).await;
+        }
         for (key, start, first_batches) in starting_over {
             self.start_over(key, start, first_batches).await;
         }

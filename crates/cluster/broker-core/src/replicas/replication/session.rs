@@ -148,6 +148,7 @@ impl Session {
                 log_start_offset: sent.position.start,
                 high_watermark: sent.position.high_watermark,
                 sends_ahead: entry.sends_ahead,
+                awaits_epoch_start: sent.position.awaits_epoch_start,
                 partition_max_bytes: i32::try_from(bytes_max).unwrap_or(i32::MAX),
                 ..Default::default()
             };
@@ -260,6 +261,7 @@ mod tests {
     fn ask(session: &mut Session, ends: &[(i32, i64)]) -> SessionRequest {
         for &(index, end) in ends {
             let position = Position {
+                awaits_epoch_start: false,
                 end: Offset(end),
                 last_epoch: LeaderEpoch(2),
                 start: Offset(0),

@@ -3,7 +3,7 @@
 //! Each resource's changes succeed or fail together, independently of other resources. An unchanged value writes no
 //! record. While eligible leader replicas (ELR) are enabled, `min.insync.replicas` cannot be set per broker or removed
 //! from the cluster defaults. Changing it clears the ELR, because eligibility was decided with the old value. A
-//! partition without a leader keeps it.
+//! partition that cannot commit with the new one still knows which replicas were last in sync.
 
 use chronik_config::{
     AlterOp, Altered, ConfigError, Resource, ShareConfig, ShareGroupConfig, TopicChange, alter, check_change,
@@ -18,6 +18,7 @@ use super::{
 };
 use super::{each_once, too_old};
 use crate::cluster::configuration;
+use crate::cluster::leadership::TopicRules;
 use crate::cluster::{ConfigResource, ELIGIBLE_LEADER_REPLICAS_VERSION, ResourceKind, check_topic_name};
 use crate::records::{ClearElrRecord, ConfigRecord, Name, PartitionChangeRecord};
 
@@ -159,8 +160,9 @@ pub(super) fn accept(
         changes.extend(super::follow_groups::forget_copies(context, &overrides));
     }
     if let Some(clear) = clears_elr {
+        let kept = keep_last_in_sync(context, resource, &changes);
         changes.push(clear);
-        changes.extend(keep_elr_of_leaderless(context, resource));
+        changes.extend(kept);
     }
     Ok(changes)
 }
@@ -205,23 +207,32 @@ fn check_min_insync_replicas(
     }
 }
 
-/// Returns the records that give the leaderless partitions their ELRs back. Nothing is committed without a leader, so
-/// those replicas stay complete whatever the new value is. With the ISR empty, no other could ever be elected cleanly.
-fn keep_elr_of_leaderless(context: &Context<'_>, resource: &ConfigResource) -> Vec<Change> {
-    let cleared = context.state.leaderless().filter(|(topic, _, partition)| {
-        (resource.kind != ResourceKind::Topic || topic.name == resource.name)
-            && !(partition.rare.elr.is_empty() && partition.rare.last_known_elr.is_empty())
-    });
-    let restored = cleared.map(|(topic, index, partition)| PartitionChangeRecord {
-        partition_id: index,
-        topic_id: topic.id,
-        eligible_leader_replicas: Some(partition.rare.elr.to_vec()),
-        last_known_elr: Some(partition.rare.last_known_elr.to_vec()),
-        unverified_replicas: partition.rare.unverified.to_vec(),
-        ..Default::default()
-    });
-    let version = context.state.metadata_version().partition_change_record();
-    restored.map(|record| Change::versioned(record, version)).collect()
+/// Returns the records that restate the last in-sync replicas of the partitions that cannot commit after `changes`.
+fn keep_last_in_sync(context: &Context<'_>, resource: &ConfigResource, changes: &[Change]) -> Vec<Change> {
+    let mut state = context.state.clone();
+    state.apply_all(changes);
+    let after = Context { state: &state, ..*context };
+    let topic_rules = TopicRules::open(&after);
+    let mut kept = Vec::new();
+    for topic in state.topics().filter(|it| resource.kind != ResourceKind::Topic || it.name == resource.name)
+    {
+        for (index, partition) in topic.partitions.iter().filter(|(_, it)| it.has_eligibility()) {
+            let rules = topic_rules.of(topic, partition);
+            if partition.has_leader() && partition.isr.len() >= rules.min_isr {
+                continue;
+            }
+            let members = partition.replicas.iter().copied().filter(|id| partition.was_in_sync(*id));
+            let record = PartitionChangeRecord {
+                partition_id: *index,
+                topic_id: topic.id,
+                last_in_sync: members.clone().collect(),
+                unverified_replicas: members.filter(|id| !partition.is_complete(*id)).collect(),
+                ..Default::default()
+            };
+            kept.push(Change::versioned(record, rules.version));
+        }
+    }
+    kept
 }
 
 pub(super) fn refused(error: ConfigError) -> CommandError {

@@ -98,7 +98,7 @@ fn alter(
     let change = Target::of(partition).isr(isr).recovering(proposal.recovering).change(
         topic.id,
         proposal.partition,
-        &topic_rules.of(topic),
+        &topic_rules.of(topic, partition),
         &acceptable,
     );
     let mut now = Partition::clone(partition);

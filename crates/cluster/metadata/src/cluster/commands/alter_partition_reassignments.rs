@@ -2,7 +2,7 @@
 //!
 //! During a reassignment, the replica list is the target replicas followed by those being removed. The leader adds the
 //! new replicas to the ISR with AlterPartition, and when the last one joins, the old ones are removed (see [`Target`]).
-//! Cancelling restores the original replicas; it is rejected if none of them is in sync and the topic forbids unclean
+//! Cancelling restores the original replicas; it is rejected if too few of them are in sync and the topic forbids unclean
 //! elections.
 //!
 //! When a reassignment replaces one in progress, the adding and removing sets are computed from the new target alone.
@@ -124,7 +124,7 @@ pub(super) fn reassign(
             target = target.directory(*node, broker.default_directory());
         }
     }
-    let rules = Rules { unclean: false, ..topic_rules.of(topic) };
+    let rules = Rules { unclean: false, ..topic_rules.of(topic, partition) };
     let acceptable = |node| may_lead(context, partition, node);
     target.replicas(replicas, adding, removing).change(topic.id, index, &rules, &acceptable)
 }
@@ -144,20 +144,27 @@ fn cancel(
     let is_original = |node: &NodeId| !partition.rare.adding_replicas.contains(node);
     let replicas: Vec<NodeId> = partition.replicas.iter().copied().filter(is_original).collect();
     let mut isr: Vec<NodeId> = partition.isr.iter().copied().filter(is_original).collect();
-    let rules = topic_rules.of(topic);
+    let rules = topic_rules.of(topic, partition);
+    let mut target = Target::of(partition);
+    if !rules.unclean && (isr.is_empty() || rules.removes_needed_replica(partition, &replicas, &isr)) {
+        return refused(format!(
+            "Cancelling could lose records: only {} of the former replicas of {}-{index} are in sync.",
+            isr.len(),
+            topic.name
+        ));
+    }
     if isr.is_empty() {
-        let Some(first) = replicas.first() else {
+        let Some(&first) = replicas.first() else {
             return refused("The partition has none of its former replicas to go back to.".to_owned());
         };
-        if !rules.unclean {
-            return refused(format!(
-                "Cancelling could lose records: none of the former replicas of {}-{index} is in sync.",
-                topic.name
-            ));
-        }
-        isr.push(*first);
+        isr.push(first);
+        target = target.unverified(first);
     }
     let acceptable = |node| may_lead(context, partition, node);
-    let target = Target::of(partition).isr(isr).replicas(replicas, Vec::new(), Vec::new());
-    Ok(target.change(topic.id, index, &rules, &acceptable))
+    Ok(target.isr(isr).replicas(replicas, Vec::new(), Vec::new()).change(
+        topic.id,
+        index,
+        &rules,
+        &acceptable,
+    ))
 }

@@ -103,7 +103,7 @@ fn assign(
     broker: NodeId,
     directory: Uuid,
 ) -> Option<Change> {
-    let rules = Rules { unclean: false, ..topic_rules.of(topic) };
+    let rules = Rules { unclean: false, ..topic_rules.of(topic, partition) };
     let is_back =
         partition.directory(broker).is_some_and(|at| at == UNAVAILABLE_DIRECTORY || at == LOST_DIRECTORY);
     let works =

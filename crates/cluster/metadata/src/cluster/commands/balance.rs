@@ -188,5 +188,5 @@ fn change(
             Target::of(partition).replicas(former.collect(), Vec::new(), Vec::new())
         }
     };
-    target.change(topic.id, index, &Rules { unclean: false, ..topic_rules.of(topic) }, &acceptable)
+    target.change(topic.id, index, &Rules { unclean: false, ..topic_rules.of(topic, partition) }, &acceptable)
 }

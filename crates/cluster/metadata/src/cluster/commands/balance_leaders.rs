@@ -10,7 +10,7 @@ use super::{Change, Context, Decision};
 use crate::cluster::leadership::TopicRules;
 
 /// How many elections one batch of the metadata log holds (`MAX_ELECTIONS_PER_IMBALANCE`).
-pub(super) const ELECTIONS_MAX: usize = 1000;
+const ELECTIONS_MAX: usize = 1000;
 
 /// Runs preferred leader elections for the partitions that are not led by their preferred replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,11 +31,6 @@ pub(super) fn decide(context: &Context<'_>, _: BalanceLeaders) -> Decision<Chang
     let elections = context.state.imbalanced().filter_map(|(topic, index, partition)| {
         elect(context, &topic_rules, Election::Preferred, topic, index, partition).ok()
     });
-    bounded(elections)
-}
-
-/// Takes as many elections as fit into one batch.
-pub(super) fn bounded(elections: impl Iterator<Item = Change>) -> Decision<Change, Elected> {
     let mut changes: Vec<Change> = elections.take(ELECTIONS_MAX + 1).collect();
     let more = changes.len() > ELECTIONS_MAX;
     changes.truncate(ELECTIONS_MAX);

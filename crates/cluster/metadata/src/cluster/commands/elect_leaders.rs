@@ -9,7 +9,7 @@ use chronik_types::{ErrorCode, PartitionIndex};
 
 use super::find_partition;
 use super::{Change, CommandError, Context, Decision};
-use crate::cluster::leadership::{Rules, Target, TopicRules, may_lead};
+use crate::cluster::leadership::{Rules, Target, TopicRules, compare, may_lead};
 use crate::cluster::{Partition, Topic};
 use crate::records::Name;
 
@@ -27,7 +27,7 @@ pub struct ElectLeaders {
 pub enum Election {
     /// The first replica, if it is in sync.
     Preferred,
-    /// If there is no leader: any live replica, in sync or not.
+    /// If there is no leader: the most complete live replica, in sync or not.
     Unclean,
 }
 
@@ -100,15 +100,18 @@ pub(super) fn elect(
     if !needed {
         return Err(not_needed());
     }
-    let rules = Rules { unclean: election == Election::Unclean, ..topic_rules.of(topic) };
-    let target = Target::of(partition);
-    let target = match election {
-        Election::Preferred => target.preferred_first(),
-        Election::Unclean if partition.rare.awaits_recovery => target.compared(false),
-        Election::Unclean => target,
-    };
+    let rules = Rules { unclean: election == Election::Unclean, ..topic_rules.of(topic, partition) };
     let acceptable = |node| may_lead(context, partition, node);
-    target.change(topic.id, index, &rules, &acceptable).ok_or_else(|| none(election))
+    let change = |target: Target<'_>| target.change(topic.id, index, &rules, &acceptable);
+    let elected = match election {
+        Election::Preferred => change(Target::of(partition).preferred_first()),
+        Election::Unclean if !rules.compares && !partition.rare.awaits_recovery => {
+            change(Target::of(partition))
+        }
+        Election::Unclean => compare(context, &rules, (topic.id, index), partition, true)
+            .and_then(|winner| change(Target::of(partition).led_by(winner))),
+    };
+    elected.ok_or_else(|| none(election))
 }
 
 // Each refusal needs a message: without one, Kafka's tools print the same exception several times.

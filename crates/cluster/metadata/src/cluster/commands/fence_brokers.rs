@@ -2,8 +2,8 @@
 //! ISR is never emptied), and their partitions get new leaders where possible
 //! (`ReplicationControlManager.handleBrokerFenced`).
 //!
-//! Brokers that fail at the same time are fenced together. If they were fenced one by one, the last would appear to
-//! be the only replica with all acknowledged records, although nothing was written after the first one failed.
+//! Brokers that fail at the same time are fenced by one command. Kafka's fields end as if they were fenced one by one.
+//! But no broker sees a state in between, so all of them are noted as last in sync.
 
 use chronik_types::{BrokerEpoch, NodeId};
 

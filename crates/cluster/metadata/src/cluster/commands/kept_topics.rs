@@ -128,7 +128,7 @@ fn describe(context: &Context<'_>, topic: &Topic) -> Option<KeptTopic> {
         mirrored.restore_limit(&mut settings);
     }
     let complete = |one: &Partition| {
-        one.replicas.iter().copied().filter(|id| one.isr.contains(id) || one.rare.elr.contains(id)).collect()
+        one.replicas.iter().copied().filter(|id| one.isr.contains(id) || one.is_complete(*id)).collect()
     };
     let factors = topic.partitions.values().map(|one| one.replicas.len() - one.rare.adding_replicas.len());
     let deleted_at = context.at.now;

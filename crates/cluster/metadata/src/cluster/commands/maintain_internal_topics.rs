@@ -97,7 +97,7 @@ pub(super) fn decide(context: &Context<'_>, command: MaintainInternalTopics) -> 
 /// Whether some of the partition's brokers are unregistered, and none that could lead it is left.
 fn is_lost(state: &ClusterState, partition: &Partition) -> bool {
     let is_gone = |id: &NodeId| state.broker(*id).is_none();
-    let mut eligible = partition.isr.iter().chain(&partition.rare.elr).chain(&partition.rare.last_known_elr);
+    let mut eligible = partition.replicas.iter().filter(|id| partition.was_in_sync(**id));
     !partition.has_leader() && partition.replicas.iter().any(is_gone) && eligible.all(is_gone)
 }
 

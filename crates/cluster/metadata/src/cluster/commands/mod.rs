@@ -24,7 +24,6 @@ mod delete_topics;
 mod elect_leaderless;
 mod elect_leaders;
 mod elect_most_complete;
-mod elect_unclean_leaders;
 mod fence_brokers;
 mod follow_groups;
 mod guard_case;
@@ -82,8 +81,7 @@ pub use delete_acls::{DeleteAcls, DeletedAcls};
 pub use delete_topics::{DeleteTopics, DeletedTopic, TopicRef};
 pub use elect_leaderless::ElectLeaderless;
 pub use elect_leaders::{ElectLeaders, Election, ElectionResults};
-pub use elect_most_complete::{ElectMostComplete, LogEnd, LogEnds};
-pub use elect_unclean_leaders::ElectUncleanLeaders;
+pub use elect_most_complete::ElectMostComplete;
 pub use fence_brokers::FenceBrokers;
 pub use heartbeat::{BrokerStatus, Heartbeat};
 pub use kept_topics::ForgetKeptTopics;
@@ -358,8 +356,8 @@ commands! {
     FenceBrokers in fence_brokers -> Result<(), CommandError>;
     /// Finish the elections that the previous controller had begun.
     ElectLeaderless in elect_leaderless -> ();
-    /// Elect the most complete of the eligible replicas, after all of them have stopped uncleanly.
-    ElectMostComplete in elect_most_complete -> Elected;
+    /// Elect the most complete replicas of partitions without a leader.
+    ElectMostComplete in elect_most_complete -> ();
     /// Take a step after the quorum was recovered.
     AdvanceRecovery in recovery -> Result<(), CommandError>;
     /// Continue one of the commands above, or the unregistration of a broker.
@@ -399,8 +397,6 @@ commands! {
     Balance in balance -> ();
     /// Periodic: move leadership back to preferred replicas.
     BalanceLeaders in balance_leaders -> Elected;
-    /// Periodic: run unclean elections for leaderless partitions that allow them.
-    ElectUncleanLeaders in elect_unclean_leaders -> Elected;
     /// Remove a broker's registration.
     UnregisterBroker in unregister_broker -> Result<(), CommandError>;
     /// Remove a controller's registration.

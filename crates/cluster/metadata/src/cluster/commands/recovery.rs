@@ -88,7 +88,7 @@ fn reset(partition: &mut PartitionRecord, margin: i32) {
         eligible_leader_replicas: None,
         last_known_elr: None,
         unverified_replicas: Vec::new(),
-        was_leader_alone: false,
+        last_in_sync: Vec::new(),
         leader_recovery_state: 0,
         balancer_reason: None,
         awaits_recovery: true,
@@ -159,7 +159,7 @@ fn claim(context: &Context<'_>, broker: NodeId, partitions: &BTreeSet<PartitionK
         let removing = with_broker(&partition.rare.removing_replicas);
         Target::of(partition)
             .replicas(with_broker(&partition.replicas), partition.rare.adding_replicas.to_vec(), removing)
-            .change(topic.id, index, &topic_rules.of(topic), &|_| false)
+            .change(topic.id, index, &topic_rules.of(topic, partition), &|_| false)
     });
     added.collect()
 }

@@ -3,7 +3,7 @@
 //! The reply is the new broker epoch, which is the end offset of the metadata log at registration. A process that
 //! registers again keeps its epoch. Requests with an older epoch are rejected. A new registration stays fenced until
 //! the broker has caught up with the metadata. If the previous process did not shut down cleanly, its replicas may have
-//! lost data, so they leave the ISR and the ELR. If its disks show no loss, they stay in the ELR as unverified.
+//! lost data, so they leave the ISR and the ELR. Unless its disks show no loss, they also become unverified.
 
 use std::collections::BTreeSet;
 
@@ -14,9 +14,7 @@ use super::next_step::{Outcome, with_partitions};
 use super::{CommandError, Context, Decision};
 use super::{check_features, supported_levels};
 use crate::cluster::leadership::Event;
-use crate::cluster::{
-    Broker, ELIGIBLE_LEADER_REPLICAS_VERSION, METADATA_VERSION, RESERVED_DIRECTORIES, chronik_version,
-};
+use crate::cluster::{Broker, ELIGIBLE_LEADER_REPLICAS_VERSION, METADATA_VERSION, RESERVED_DIRECTORIES};
 use crate::records::{EndpointRecord, FeatureRangeRecord, Name};
 
 /// Registers a broker process.
@@ -89,14 +87,13 @@ fn end_of_previous_incarnation(
     let has_elr = context.state.feature_level(ELIGIBLE_LEADER_REPLICAS_VERSION) > 0;
     let is_clean = previous.is_some_and(|it| it.epoch == command.previous_epoch);
     let is_killed = previous.is_some_and(|it| it.epoch == command.killed_epoch);
-    if is_clean && previous.is_some_and(Broker::is_chronik) && chronik_version(&command.features) == 0 {
-        Event::BackToKafka(command.id)
-    } else if !has_elr || is_clean || (is_killed && chronik_types::planted!(TrustKilledReplica)) {
+    if is_clean || (is_killed && chronik_types::planted!(TrustKilledReplica)) {
         Event::Gone(vec![command.id])
-    } else if is_killed {
+    } else if is_killed && has_elr {
         Event::Killed(command.id)
     } else {
-        // That includes a broker that was unregistered: it may still be in an ELR, and may have lost anything since.
+        // That includes a broker that was unregistered, and so may have lost anything since. It also includes every killed
+        // broker without ELR: it may stay in the ISR, where nothing else would keep it from being elected.
         Event::Crashed(command.id)
     }
 }

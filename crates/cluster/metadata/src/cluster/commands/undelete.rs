@@ -4,7 +4,6 @@
 //! other replicas truncate and catch up as after any election. The topic is read-only and has no retention until
 //! [`super::ForgetKeptTopics::Returned`].
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use chronik_calls::undelete::{KeptReplica, Plan, Request};
@@ -16,7 +15,8 @@ use super::guard_case::TakenNames;
 use super::kept_topics::{READ_ONLY_KEY, RETENTION_KEYS};
 use super::policy::{Policy, Resize};
 use super::{Change, CommandError, Context, Decision, create_topics, guard_internal_topics, past_compaction};
-use crate::cluster::{Nodes, Partition, Random, Seed, configuration};
+use crate::cluster::leadership::most_complete;
+use crate::cluster::{LogEnd, Nodes, Partition, Random, Seed, configuration};
 use crate::records::Name;
 
 /// Brings a deleted topic back.
@@ -144,7 +144,7 @@ fn elect(
     for index in (0..kept.partitions).map(PartitionIndex) {
         let complete = kept.complete.get(index.0 as usize).map_or(&[][..], Vec::as_slice);
         let mut logs: Vec<_> = by_partition.remove(&index).unwrap_or_default().into_values().collect();
-        logs.sort_by_key(|log| rank(log, complete));
+        put_best_first(&mut logs, complete);
         if may_have_returned && logs.len() < factor {
             let message = format!(
                 "The topic was deleted before the quorum was recovered, and may have been undeleted since: only {} of \
@@ -183,9 +183,15 @@ fn elect(
     Ok(partitions)
 }
 
-/// Orders a partition's logs, the best first. One that was in sync precedes all others, which may have diverged, or
-/// have records that were deleted since. Among equals, the former order of the replicas stays.
-fn rank(log: &KeptReplica, complete: &[NodeId]) -> impl Ord + use<> {
-    let position = complete.iter().position(|id| *id == log.broker);
-    (Reverse((position.is_some(), log.last_epoch, log.end, log.start)), position)
+/// Puts a partition's logs into the former order of the replicas, except that the most complete one comes first. One
+/// that was in sync precedes all others, which may have diverged, or have records that were deleted since.
+fn put_best_first(logs: &mut [KeptReplica], complete: &[NodeId]) {
+    logs.sort_by_key(|log| complete.iter().position(|id| *id == log.broker).unwrap_or(usize::MAX));
+    let in_sync = logs.iter().filter(|log| complete.contains(&log.broker)).count();
+    let compared = if in_sync > 0 { &logs[..in_sync] } else { &*logs };
+    let end =
+        |log: &KeptReplica| LogEnd { epoch: LeaderEpoch(log.last_epoch), offset: log.end, start: log.start };
+    if let Some((best, _)) = most_complete(compared.iter().map(end).enumerate()) {
+        logs[..=best].rotate_right(1);
+    }
 }

@@ -24,7 +24,7 @@ pub(super) fn decide(context: &Context<'_>, command: UnregisterBroker) -> Outcom
         let message = format!("Broker {id} has not registered, or was removed already.");
         return Ok(Decision::reply(Err(CommandError::new(ErrorCode::BrokerIdNotRegistered, message))));
     };
-    let mut changes = with_partitions(context, Vec::new(), Event::Unregistered(id), &command)?;
+    let mut changes = with_partitions(context, Vec::new(), Event::Gone(vec![id]), &command)?;
     changes.push(Change::new(UnregisterBrokerRecord {
         broker_id: id,
         broker_epoch: broker.epoch,

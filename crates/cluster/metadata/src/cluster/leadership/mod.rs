@@ -4,14 +4,17 @@
 //! [`Target`] builds the change record for one partition. This file has the per-topic election rules, the check for
 //! which brokers may lead, and the changes that one broker event causes across all partitions
 //! (`ReplicationControlManager.generateLeaderAndIsrUpdates`), which `steps` divides into batches.
+//! `comparison` finds a leader where no replica is known to be complete, from the logs in `reports`.
 
+mod comparison;
+mod reports;
 mod steps;
 mod target;
 
 use std::cell::Cell;
 
 use chronik_config::{Lookup, NoOverrides, TopicConfig};
-use chronik_types::{NodeId, TopicId};
+use chronik_types::{NodeId, TopicId, planted};
 use uuid::Uuid;
 
 use super::{
@@ -20,11 +23,13 @@ use super::{
 };
 use crate::records::Change;
 
+pub(crate) use comparison::{Winner, compare, most_complete};
+pub use reports::{LogEnd, LogReport, LogReports};
 pub use steps::STEP_PARTITIONS;
 pub(crate) use steps::{Rest, Step, first_step, next_step};
 pub(crate) use target::Target;
 
-/// The settings that govern leader elections for the partitions of one topic.
+/// The settings that govern the elections of a partition.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Rules {
     /// The topic's `min.insync.replicas`, capped at its replication factor.
@@ -33,9 +38,8 @@ pub(crate) struct Rules {
     pub(crate) unclean: bool,
     /// Whether the ELR feature is enabled.
     pub(crate) elr: bool,
-    /// Whether brokers that die together are fenced together, so that the ELR can have more than `min_isr` members. It
-    /// must then be cleared when an election from it leaves the ISR at `min_isr`. Kafka fences one at a time.
-    pub(crate) fences_together: bool,
+    /// Whether the partition has logs to compare: several replicas, of which one can report. If not, all is as in Kafka.
+    pub(crate) compares: bool,
     /// The version of the change record, which decides what it can hold.
     pub(crate) version: i16,
     /// Whether the log directory of each replica is recorded.
@@ -46,17 +50,35 @@ pub(crate) struct Rules {
 
 impl Rules {
     fn resolve(context: &Context<'_>, overrides: &dyn Lookup) -> Rules {
-        let config = TopicConfig::resolve(overrides, &configuration::layers(context));
+        let (min_isr, unclean) = TopicConfig::resolve_elections(overrides, &configuration::layers(context));
         let metadata_version = context.state.metadata_version();
         Rules {
-            min_isr: config.min_insync_replicas as usize,
-            unclean: config.unclean_leader_election,
+            min_isr: min_isr as usize,
+            unclean,
             elr: context.state.feature_level(ELIGIBLE_LEADER_REPLICAS_VERSION) > 0,
-            fences_together: true,
+            compares: false,
             version: metadata_version.partition_change_record(),
             has_directories: metadata_version.has_directories(),
             raise_epoch_on_isr_shrink: metadata_version.raises_epoch_on_isr_shrink(),
         }
+    }
+
+    /// The size from which an ISR can commit. Without ELR, a broker's `min.insync.replicas` may differ from ours.
+    pub(crate) fn commit_size(&self) -> usize {
+        if self.elr { self.min_isr } else { 1 }
+    }
+
+    /// Whether keeping only `replicas`, with `isr` in sync, would delete a complete log of which there are too few.
+    pub(crate) fn removes_needed_replica(
+        &self,
+        partition: &Partition,
+        replicas: &[NodeId],
+        isr: &[NodeId],
+    ) -> bool {
+        self.compares
+            && isr.len() < self.commit_size().min(replicas.len())
+            && partition.replicas.iter().any(|id| !replicas.contains(id) && partition.was_in_sync(*id))
+            && !planted!(RemoveNeededReplicas)
     }
 
     /// Caps `min_isr` at the topic's replication factor.
@@ -82,8 +104,17 @@ impl<'a> TopicRules<'a> {
         TopicRules { context, default: Rules::resolve(context, &NoOverrides), last: Cell::new(None) }
     }
 
-    /// The rules for a topic.
-    pub(crate) fn of(&self, topic: &Topic) -> Rules {
+    /// The rules for a partition of a topic.
+    pub(crate) fn of(&self, topic: &Topic, partition: &Partition) -> Rules {
+        let can_report =
+            |id: &NodeId| self.context.state.broker(*id).is_some_and(|broker| broker.reports_logs());
+        Rules {
+            compares: partition.replicas.len() > 1 && partition.replicas.iter().any(can_report),
+            ..self.of_topic(topic)
+        }
+    }
+
+    fn of_topic(&self, topic: &Topic) -> Rules {
         if let Some((_, rules)) = self.last.get().filter(|(id, _)| *id == topic.id) {
             return rules;
         }
@@ -106,35 +137,20 @@ fn has_replica_online(context: &Context<'_>, partition: &Partition, node: NodeId
     context.state.broker(node).is_some_and(|broker| broker.has_online_directory(directory))
 }
 
-/// Whether a leaderless partition would elect this replica without resorting to an unclean election.
-fn is_awaited(partition: &Partition, node: NodeId) -> bool {
-    if !partition.isr.is_empty() {
-        partition.isr.contains(&node)
-    } else if !partition.rare.elr.is_empty() {
-        partition.rare.elr.contains(&node)
-    } else {
-        partition.rare.last_known_elr[..] == [node]
-    }
-}
-
 /// A broker event that can change many partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Event {
-    /// These brokers lose their leaderships and leave the ISRs, all at once. Without ELR, an ISR that would become
-    /// empty stays as it is.
+    /// These brokers lose their leaderships and leave the ISRs, in this order but in one change for each partition.
+    /// Without ELR, the last member of an ISR stays.
     Gone(Vec<NodeId>),
     /// As `Gone`, for a broker in controlled shutdown.
     ShuttingDown(NodeId),
-    /// As `Gone`, for a broker whose registration is removed.
-    Unregistered(NodeId),
     /// As `Gone`, for the broker's replicas in these log directories.
     DirectoriesFailed(NodeId, Vec<Uuid>),
-    /// This broker shut down uncleanly and may have lost data, so it also leaves every ELR.
-    Crashed(NodeId),
-    /// This broker shut down uncleanly, but its disks show no loss. It stays in the ELRs, as unverified.
+    /// This broker shut down uncleanly, so it also leaves every ELR.
     Killed(NodeId),
-    /// As `Gone`, for a broker that now runs Kafka. It cannot report its logs, so its unverified replicas leave the ELR.
-    BackToKafka(NodeId),
+    /// As `Killed`, and it may have lost records.
+    Crashed(NodeId),
     /// This broker is being unfenced and may lead again.
     Back(NodeId),
 }
@@ -145,11 +161,9 @@ impl Event {
         match self {
             Event::Gone(nodes) => nodes,
             Event::ShuttingDown(node)
-            | Event::Unregistered(node)
             | Event::DirectoriesFailed(node, _)
             | Event::Crashed(node)
-            | Event::Killed(node)
-            | Event::BackToKafka(node) => std::slice::from_ref(node),
+            | Event::Killed(node) => std::slice::from_ref(node),
             Event::Back(_) => &[],
         }
     }
@@ -164,41 +178,19 @@ pub(crate) fn changes_of<'a>(
     let topic_rules = TopicRules::open(context);
     let leaving = event.leaving();
     partitions.filter_map(move |(topic, index, partition)| {
-        // If a controller has failed while fencing brokers, a partition may be waiting for one that is still active and
-        // yet dead. Electing it could drop the other complete replicas from the ELR, so only its own heartbeat does.
-        let mut awaited = None;
-        if let Event::Back(back) = *event {
-            if is_awaited(partition, back) && has_replica_online(context, partition, back) {
-                awaited = Some(back);
-            } else if partition
-                .replicas
-                .iter()
-                .any(|node| is_awaited(partition, *node) && may_lead(context, partition, *node))
-            {
-                return None;
-            }
-        }
         let acceptable = |node: NodeId| match event {
-            _ if awaited.is_some() => awaited == Some(node),
             Event::Back(back) if node == *back => has_replica_online(context, partition, node),
             _ => !leaving.contains(&node) && may_lead(context, partition, node),
         };
-        let mut isr = partition.isr.clone();
-        isr.retain(|node| !leaving.contains(node));
-        let target = Target::of(partition).isr(isr);
+        let target = Target::of(partition).without(leaving);
         let target = match *event {
-            Event::Crashed(node) => target.unclean_shutdown(node),
-            Event::BackToKafka(node) if partition.rare.unverified.contains(&node) => {
-                target.unclean_shutdown(node)
-            }
-            // The others are not to wait for a comparison with it.
-            Event::Unregistered(node) if partition.rare.unverified.iter().any(|other| *other != node) => {
-                target.unclean_shutdown(node)
-            }
-            Event::Killed(node) => target.killed(node, |id| context.state.broker(id).is_some()),
+            // Kafka would elect the only replica anyway, after one more record.
+            Event::Killed(_) if partition.replicas.len() == 1 => target,
+            Event::Killed(node) => target.unclean_shutdown(node),
+            Event::Crashed(node) => target.unclean_shutdown(node).unverified(node),
             _ => target,
         };
-        let change = target.change(topic.id, index, &topic_rules.of(topic), &acceptable)?;
+        let change = target.change(topic.id, index, &topic_rules.of(topic, partition), &acceptable)?;
         Some(((topic.id, index), change))
     })
 }

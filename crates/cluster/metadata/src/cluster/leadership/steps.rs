@@ -105,10 +105,7 @@ fn concerned<'a>(
     }
     let partitions = context.state.partitions_of_any(event.leaving(), first);
     Box::new(partitions.filter(move |(_, _, partition)| match event {
-        Event::Crashed(id) | Event::Unregistered(id) => {
-            partition.isr.contains(id) || partition.rare.elr.contains(id)
-        }
-        Event::BackToKafka(id) => partition.isr.contains(id) || partition.rare.unverified.contains(id),
+        Event::Crashed(id) => partition.was_in_sync(*id),
         Event::Killed(id) => {
             partition.isr.contains(id) || (partition.replicas.len() > 1 && partition.rare.elr.contains(id))
         }

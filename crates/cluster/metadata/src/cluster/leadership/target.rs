@@ -3,17 +3,17 @@
 //!
 //! With eligible leader replicas (ELR) enabled, the ISR may be empty. A replica that leaves an ISR that is then below
 //! `min.insync.replicas` joins the ELR, since it still holds every acknowledged record, unless it shut down uncleanly.
-//! Leaders are chosen only from the ISR and the ELR, except in an unclean election, which marks the partition as
-//! recovering. If both are empty, the last leader is elected in that way even if the topic forbids unclean elections.
+//! These lists change exactly as in Kafka, so that its controller can go on from any state.
 //!
-//! A broker that was killed stays in the ELR if its disks show no loss, but as *unverified*: unless it is the only member
-//! and has led last, it is elected cleanly only as the most complete of them and the last leader.
+//! A leader is chosen from the ISR, or else from the ELR. Where Kafka would go on to guess, by taking the last leader or
+//! any replica, the partition stays without a leader until its logs are [compared](super::comparison). For that, each
+//! change also notes which replicas were last in sync, and which of them may have lost records since.
 
-use chronik_types::{NodeId, PartitionIndex, TopicId};
+use chronik_types::{NodeId, PartitionIndex, TopicId, planted};
 use smallvec::SmallVec;
 use uuid::Uuid;
 
-use super::Rules;
+use super::{Rules, Winner};
 use crate::cluster::{Nodes, Partition, UNASSIGNED_DIRECTORY};
 use crate::records::{Change, NO_LEADER_CHANGE, NO_RECOVERY_CHANGE, PartitionChangeRecord};
 
@@ -27,9 +27,10 @@ pub(crate) struct Target<'a> {
     adding: Nodes,
     recovering: bool,
     unclean_shutdown: Option<NodeId>,
-    killed: Option<NodeId>,
-    /// Set if the logs of the unverified replicas were compared: whether all of them were.
-    compared: Option<bool>,
+    unverified: Option<NodeId>,
+    /// The replicas that leave the ISR because their brokers are gone, in the order in which Kafka could have fenced them.
+    fenced: Nodes,
+    winner: Option<Winner>,
     /// New or changed log directory assignments.
     directories: Vec<(NodeId, Uuid)>,
     preferred_first: bool,
@@ -49,8 +50,9 @@ impl<'a> Target<'a> {
             adding: partition.rare.adding_replicas.clone(),
             recovering: partition.recovering,
             unclean_shutdown: None,
-            killed: None,
-            compared: None,
+            unverified: None,
+            fenced: Nodes::new(),
+            winner: None,
             directories: Vec::new(),
             preferred_first: false,
             restates_replicas: false,
@@ -75,18 +77,22 @@ impl<'a> Target<'a> {
         self
     }
 
-    /// Marks a replica as unverified, if it is in the ELR. It is then not to wait for members that are not registered.
-    pub(crate) fn killed(mut self, node: NodeId, is_registered: impl Fn(NodeId) -> bool) -> Self {
-        if self.elr.contains(&node) {
-            self.elr.retain(|member| is_registered(*member));
-        }
-        self.killed = Some(node);
+    /// Notes that a replica may have lost records.
+    pub(crate) fn unverified(mut self, node: NodeId) -> Self {
+        self.unverified = Some(node).filter(|_| !planted!(TrustCrashedReplica));
         self
     }
 
-    /// Lets the acceptable replica lead, as the most complete. That is unclean unless it was compared `with_all` others.
-    pub(crate) fn compared(mut self, with_all: bool) -> Self {
-        self.compared = Some(with_all);
+    /// Takes brokers out of the ISR, with the result of fencing them one by one in this order.
+    pub(crate) fn without(mut self, brokers: &[NodeId]) -> Self {
+        self.fenced = brokers.iter().copied().filter(|id| self.isr.contains(id)).collect();
+        self.isr.retain(|id| !brokers.contains(id));
+        self
+    }
+
+    /// Elects the winner of a comparison.
+    pub(crate) fn led_by(mut self, winner: Winner) -> Self {
+        self.winner = Some(winner);
         self
     }
 
@@ -123,21 +129,19 @@ impl<'a> Target<'a> {
         acceptable: &dyn Fn(NodeId) -> bool,
     ) -> Option<Change> {
         let mut record = PartitionChangeRecord { partition_id: index, topic_id: topic, ..Default::default() };
-        self.complete_reassignment();
+        self.complete_reassignment(rules);
         if rules.elr {
             self.settle_elr(rules);
+        } else if self.isr.is_empty() {
+            self.isr.extend(self.fenced.last().copied());
         }
-        self.elect(rules, acceptable, &mut record);
+        let (leader, is_unclean) = self.elect(rules, acceptable, &mut record);
         if record.isr.is_none() && (rules.elr || !self.isr.is_empty()) && self.isr != self.partition.isr {
             record.isr = Some(self.isr.to_vec());
         }
         self.raise_epoch(rules, &mut record);
         if rules.elr {
             self.record_elr(&mut record);
-            record.was_leader_alone = rules.fences_together
-                && record.leader == NodeId::NONE
-                && self.partition.isr.len() < rules.min_isr
-                && self.elr.len() > rules.min_isr;
         }
         self.record_assignment(rules, &mut record);
         if self.recovering != self.partition.recovering && record.leader_recovery_state == NO_RECOVERY_CHANGE
@@ -148,12 +152,21 @@ impl<'a> Target<'a> {
             rules.elr || record.isr.as_ref().is_none_or(|isr| !isr.is_empty()),
             "without eligible leader replicas, an ISR is never emptied"
         );
-        let nothing = PartitionChangeRecord { partition_id: index, topic_id: topic, ..Default::default() };
+        let can_commit = leader != NodeId::NONE && self.isr.len() >= rules.commit_size();
+        if !can_commit && !is_unclean && self.replicas.len() > 1 {
+            self.record_last_in_sync(leader, &mut record);
+        }
+        let nothing = PartitionChangeRecord {
+            partition_id: index,
+            topic_id: topic,
+            last_in_sync: record.last_in_sync.clone(),
+            ..Default::default()
+        };
         (record != nothing).then(|| Change::versioned(record, rules.version))
     }
 
     /// Completes the reassignment if every adding replica is in sync and enough in-sync replicas would remain.
-    fn complete_reassignment(&mut self) {
+    fn complete_reassignment(&mut self, rules: &Rules) {
         if self.adding.is_empty() && self.removing.is_empty() {
             return;
         }
@@ -163,7 +176,10 @@ impl<'a> Target<'a> {
         let original = self.replicas.len().saturating_sub(self.adding.len());
         // A reassignment that lowers the replication factor completes only when all target replicas are in sync.
         let enough = !isr.is_empty() && (replicas.len() >= original || isr.len() == replicas.len());
-        if !enough || !self.adding.iter().all(|node| isr.contains(node)) {
+        if !enough
+            || !self.adding.iter().all(|node| isr.contains(node))
+            || rules.removes_needed_replica(self.partition, &replicas, &isr)
+        {
             return;
         }
         self.isr = isr;
@@ -182,98 +198,85 @@ impl<'a> Target<'a> {
         let mut before: SmallVec<[NodeId; 8]> = self.elr.iter().chain(&self.partition.isr).copied().collect();
         before.sort_unstable();
         before.dedup();
+        // These would have left while the others could still commit.
+        let first_fenced = &self.fenced[..(self.isr.len() + self.fenced.len()).saturating_sub(rules.min_isr)];
         let is_eligible = |node: &NodeId| {
-            !self.isr.contains(node) && self.unclean_shutdown != Some(*node) && self.replicas.contains(node)
+            !self.isr.contains(node)
+                && !first_fenced.contains(node)
+                && self.unclean_shutdown != Some(*node)
+                && self.replicas.contains(node)
         };
         self.elr = before.into_iter().filter(is_eligible).collect();
     }
 
+    /// Returns the leader, and whether its election is unclean (may lose acknowledged records).
     fn elect(
         &mut self,
         rules: &Rules,
         acceptable: &dyn Fn(NodeId) -> bool,
         record: &mut PartitionChangeRecord,
-    ) {
-        let (leader, unclean) = self.candidate(rules, acceptable);
-        if leader != NodeId::NONE
-            && !self.isr.contains(&leader)
-            && (unclean || self.compared.is_some() || self.elr.contains(&leader))
-        {
+    ) -> (NodeId, bool) {
+        let (leader, is_unclean) = self.candidate(rules, acceptable).unwrap_or((NodeId::NONE, false));
+        if leader != NodeId::NONE && !self.isr.contains(&leader) {
             // A leader elected from outside the ISR becomes its only member.
             self.isr = Nodes::from_slice(&[leader]);
-            if unclean {
-                self.elr.clear();
-            }
-            self.elr.retain(|node| *node != leader);
-            if rules.fences_together && self.isr.len() >= rules.min_isr {
-                self.elr.clear();
-            }
+            self.elr.retain(|node| *node != leader && !is_unclean && rules.min_isr > 1);
             record.isr = Some(self.isr.to_vec());
-            if unclean && !self.partition.recovering {
+            if is_unclean && !self.partition.recovering {
                 record.leader_recovery_state = 1;
             }
         }
-        assert!(leader == NodeId::NONE || self.isr.contains(&leader), "a leader is in its ISR");
         debug_assert!(leader == NodeId::NONE || acceptable(leader), "only a broker that may lead is elected");
-        assert!(
-            !unclean
-                || rules.unclean
-                || self.compared.is_some()
-                || self.partition.rare.last_known_elr[..] == [leader],
-            "an election that may lose records needs the topic's consent, or takes the last leader"
-        );
         if leader != self.partition.leader {
             record.leader = leader;
         }
+        (leader, is_unclean)
     }
 
-    /// Returns the new leader, and whether the election is unclean (may lose acknowledged records).
-    fn candidate(&self, rules: &Rules, acceptable: &dyn Fn(NodeId) -> bool) -> (NodeId, bool) {
-        if self.partition.rare.awaits_recovery && self.compared.is_none() {
-            return (NodeId::NONE, false);
+    fn candidate(&self, rules: &Rules, acceptable: &dyn Fn(NodeId) -> bool) -> Option<(NodeId, bool)> {
+        if self.winner.is_some() || self.partition.rare.awaits_recovery {
+            return self.winner.map(|winner| (winner.id, !winner.is_clean));
         }
-        let in_sync = |node: NodeId| self.isr.contains(&node) && acceptable(node);
-        let in_elr = |node: NodeId| (self.elr.contains(&node) || self.compared.is_some()) && acceptable(node);
-        let has_led_last =
-            |node| self.partition.leader == node || self.partition.rare.last_known_elr[..] == [node];
-        let is_trusted = |node| {
-            let is_alone = self.elr[..] == [node] && (has_led_last(node) || self.replicas.len() == 1);
-            self.compared.unwrap_or(!self.is_unverified(node) || is_alone)
-        };
-        let eligible = |node: NodeId| in_elr(node) && is_trusted(node);
-        let preferred = self.replicas.first().copied().filter(|_| self.preferred_first);
-        let leads = Some(self.partition.leader).filter(|node| self.replicas.contains(node));
-        let first = |may_lead: &dyn Fn(NodeId) -> bool| {
-            let first = preferred.into_iter().chain(leads);
-            first.chain(self.replicas.iter().copied()).find(|node| may_lead(*node))
-        };
-        let clean = if self.isr.is_empty() { first(&eligible) } else { first(&in_sync) };
-        if let Some(node) = clean {
-            return (node, false);
-        }
-        if self.isr.is_empty()
-            && (rules.unclean || self.compared.is_some())
-            && let Some(node) = first(&in_elr)
-        {
-            return (node, true);
+        let guesses = !rules.compares || planted!(ElectWithoutComparison);
+        let eligible = if self.isr.is_empty() { &self.elr } else { &self.isr };
+        let is_verified =
+            |node| self.unverified != Some(node) && !self.partition.rare.unverified.contains(&node);
+        let preferred = self.replicas.first().filter(|_| self.preferred_first);
+        let leads = Some(&self.partition.leader).filter(|node| self.replicas.contains(node));
+        let mut in_order = preferred.into_iter().chain(leads).chain(self.replicas.iter()).copied();
+        let clean = in_order
+            .find(|node| eligible.contains(node) && acceptable(*node) && (guesses || is_verified(*node)));
+        if clean.is_some() || !guesses {
+            return clean.map(|node| (node, false));
         }
         if rules.elr
-            && self.elr.is_empty()
-            && self.isr.is_empty()
+            && eligible.is_empty()
             && let [last] = self.partition.rare.last_known_elr[..]
             && acceptable(last)
         {
-            return (last, true);
+            return Some((last, true));
         }
         // A copy that nobody has asked for must not turn an outage into a loss.
         let mut survivors =
             self.replicas.iter().copied().filter(|node| Some(*node) != self.partition.unfinished_copy());
-        let survivor = survivors.find(|node| rules.unclean && acceptable(*node));
-        survivor.map_or((NodeId::NONE, false), |node| (node, true))
+        survivors.find(|node| rules.unclean && acceptable(*node)).map(|node| (node, true))
     }
 
-    fn is_unverified(&self, node: NodeId) -> bool {
-        self.killed == Some(node) || self.partition.rare.unverified.contains(&node)
+    /// Notes who has every committed record, in a state that cannot commit more.
+    fn record_last_in_sync(&self, leader: NodeId, record: &mut PartitionChangeRecord) {
+        let before = self.partition;
+        let is_listed = |node: &NodeId| self.isr.contains(node) || self.elr.contains(node);
+        let members =
+            self.replicas.iter().copied().filter(|node| is_listed(node) || before.was_in_sync(*node));
+        if !members.clone().all(|node| is_listed(&node)) && !planted!(ForgetLastInSync) {
+            record.last_in_sync = members.clone().collect();
+        }
+        let is_news = |node: &NodeId| {
+            (self.unverified == Some(*node) || !before.is_complete(*node))
+                && !before.rare.unverified.contains(node)
+                && !(leader != NodeId::NONE && self.isr.contains(node))
+        };
+        record.unverified_replicas = members.filter(is_news).collect();
     }
 
     /// Bumps the leader epoch if a replica is removed, or if the ISR shrinks and the metadata version requires a bump
@@ -305,15 +308,10 @@ impl<'a> Target<'a> {
         if self.elr != self.partition.rare.elr {
             record.eligible_leader_replicas = Some(self.elr.to_vec());
         }
-        let is_news =
-            |node: &NodeId| self.elr.contains(node) && !self.partition.rare.unverified.contains(node);
-        record
-            .unverified_replicas
-            .extend(self.killed.filter(|node| self.replicas.len() > 1 && is_news(node)));
         // While the partition is leaderless, `last_known_elr` holds only the last leader, for as long as that broker
         // has a replica.
         let known = &self.partition.rare.last_known_elr;
-        let led = self.partition.leader;
+        let led = self.fenced.last().copied().unwrap_or(self.partition.leader);
         let has_replica = |node: &NodeId| self.replicas.contains(node);
         if record.leader.0 >= 0 {
             record.last_known_elr = (!known.is_empty()).then(Vec::new);
@@ -382,7 +380,7 @@ mod tests {
         let rules = Rules {
             min_isr: words[1].parse().unwrap(),
             elr: words[2] == "true",
-            fences_together: false,
+            compares: false,
             unclean: words[3] == "UNCLEAN",
             version: level.partition_change_record(),
             has_directories: level.has_directories(),
@@ -433,7 +431,11 @@ mod tests {
                 target = target.directory(moved, directory(9, moved));
             }
             let topic = TopicId(Uuid::from_u128((1 << 64) + 2));
-            let change = target.change(topic, PartitionIndex(0), &rules, &|node| acceptable.contains(&node));
+            let mut change =
+                target.change(topic, PartitionIndex(0), &rules, &|node| acceptable.contains(&node));
+            if let Some(Change { record: Record::PartitionChange(record), .. }) = &mut change {
+                (record.last_in_sync, record.unverified_replicas) = (Vec::new(), Vec::new());
+            }
             let expected = (words[20] != "none").then(|| Change::decode(&unhex(words[20])).unwrap());
             assert_eq!(change, expected, "{line}");
             let mut merged = partition.clone();

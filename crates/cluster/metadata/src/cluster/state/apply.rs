@@ -18,7 +18,7 @@ use super::topics::Topic;
 use super::{ClusterState, PartitionKey, quota_entity};
 use crate::records::{
     BrokerRegistrationChangeRecord, Change, ClientQuotaRecord, ConfigRecord, FeatureLevelRecord, Name,
-    PartitionChangeRecord, Record, TopicRecord,
+    Record, TopicRecord,
 };
 
 impl Change {
@@ -201,20 +201,13 @@ impl ClusterState {
     }
 
     fn clear_elr_of(&mut self, id: TopicId) {
-        let has_elr = |partition: &Partition| {
-            !partition.rare.elr.is_empty() || !partition.rare.last_known_elr.is_empty()
-        };
         let topic = self.topics.get(&id).expect("the caller found it");
         let touched: Vec<_> =
-            topic.partitions.iter().filter(|(_, p)| has_elr(p)).map(|(index, _)| *index).collect();
+            topic.partitions.iter().filter(|(_, it)| it.has_eligibility()).map(|(index, _)| *index).collect();
+        // Neither leaders nor ISRs change, and so the indexes stay as they are.
         for index in touched {
-            self.apply(&Change::new(PartitionChangeRecord {
-                partition_id: index,
-                topic_id: id,
-                eligible_leader_replicas: Some(Vec::new()),
-                last_known_elr: Some(Vec::new()),
-                ..Default::default()
-            }));
+            let partition = topic_mut(&mut self.topics, id).partitions.get_mut(index);
+            partition.expect("it was just seen").clear_eligibility();
         }
     }
 

@@ -42,7 +42,7 @@ pub const SUPPORTED_FEATURES: &[Feature] = &[
 /// What every Chronik node adds to the features in its registration. `max` rises with each release that reads a new
 /// format of what nodes share (docs/design/calls.md#versions). It is never finalized, since Kafka would stop at such a
 /// record; `min` is 0 so that a controller accepts it without one.
-pub const CHRONIK_FEATURE: Feature = Feature { name: "chronik.version", min: 0, max: 1 };
+pub const CHRONIK_FEATURE: Feature = Feature { name: "chronik.version", min: 0, max: 2 };
 
 /// Returns the highest level of [`CHRONIK_FEATURE`] in a registration's features; 0 for Kafka.
 pub fn chronik_version(features: &[FeatureRangeRecord]) -> i16 {

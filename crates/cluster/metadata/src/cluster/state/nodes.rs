@@ -58,6 +58,11 @@ impl Broker {
         chronik_version(&self.features) > 0
     }
 
+    /// Whether the broker reports its log for every partition without a leader.
+    pub fn reports_logs(&self) -> bool {
+        chronik_version(&self.features) >= 2
+    }
+
     /// Whether the broker is neither fenced nor in controlled shutdown, and so may lead and be in an ISR.
     pub fn is_active(&self) -> bool {
         !self.fenced && !self.in_controlled_shutdown

@@ -56,12 +56,11 @@ pub struct RareLists {
     pub elr: Nodes,
     /// Kafka's last known ELR. While the partition is leaderless, it holds the last leader.
     pub last_known_elr: Nodes,
-    /// The members of the ELR whose broker has restarted after an unclean stop. Their disks show no loss, but neither
-    /// would an old copy, so they are elected only after a comparison with the other members.
+    /// The last ISR that could commit, and all that have been in the ISR since. It is empty while the ISR and the ELR
+    /// have all of them.
+    pub last_in_sync: Nodes,
+    /// The replicas that were last in sync and may have lost records since. They are elected only by a comparison.
     pub unverified: Nodes,
-    /// Whether the last leader went on below `min.insync.replicas`, and so may have acknowledged what most of the ELR lacks.
-    /// It is noted only for an ELR with more than `min.insync.replicas` members.
-    pub was_leader_alone: bool,
     /// Whether the partition has had no leader since the quorum was recovered. All its replicas are compared.
     pub awaits_recovery: bool,
     /// Why automatic balancing has begun the reassignment in progress. An operator's has none.
@@ -74,8 +73,8 @@ impl Emptiable for RareLists {
         adding_replicas: Nodes::new(),
         elr: Nodes::new(),
         last_known_elr: Nodes::new(),
+        last_in_sync: Nodes::new(),
         unverified: Nodes::new(),
-        was_leader_alone: false,
         awaits_recovery: false,
         balancer_reason: None,
     };
@@ -99,29 +98,29 @@ impl Partition {
     /// Whether the change to `after` elects a leader from outside the ISR and ELR, which may lose acknowledged records
     /// (`PartitionRegistration.electionWasClean`). Unlike in Kafka, electing the last known eligible replica does not
     /// count as unclean: it returns from a crash with whatever its disk kept, as the replica of any unreplicated
-    /// partition does. Electing an unverified replica without the other eligible ones does count.
+    /// partition does.
     pub fn is_unclean_election(&self, after: &Partition) -> bool {
-        let may_lead = [&self.isr[..], &self.rare.elr, &self.rare.last_known_elr]
-            .iter()
-            .any(|nodes| nodes.contains(&after.leader))
-            && !self.rare.unverified.contains(&after.leader);
-        after.has_leader() && after.leader != self.leader && after.recovering && !may_lead
+        after.has_leader() && after.leader != self.leader && after.recovering && !self.awaits(after.leader)
     }
 
-    /// Whether the partition's next leader can be found by comparing the logs of its unverified replicas.
-    pub fn awaits_comparison(&self) -> bool {
-        let RareLists { elr, unverified, last_known_elr, awaits_recovery, .. } = &*self.rare;
-        self.isr.is_empty()
-            && (*awaits_recovery
-                || unverified.len() > 1
-                || (elr.len() == 1 && elr == unverified && elr != last_known_elr))
+    /// Whether Kafka would elect a replica without the topic's consent to an unclean election.
+    pub(crate) fn awaits(&self, node: NodeId) -> bool {
+        let lists = [&self.isr, &self.rare.elr, &self.rare.last_known_elr];
+        lists.into_iter().find(|list| !list.is_empty()).is_some_and(|list| list.contains(&node))
     }
 
-    /// Whether a replica's log takes part in that comparison. The last leader's does even if it may have lost records.
-    pub fn is_compared(&self, node: NodeId) -> bool {
-        self.rare.elr.contains(&node)
-            || self.rare.last_known_elr.contains(&node)
-            || (self.rare.awaits_recovery && self.replicas.contains(&node))
+    /// Whether a replica has had every committed record. Its disk may have lost some since.
+    pub fn was_in_sync(&self, node: NodeId) -> bool {
+        self.is_listed(node) || self.rare.last_known_elr.contains(&node)
+    }
+
+    /// Whether a replica has every committed record, as far as its broker can tell.
+    pub fn is_complete(&self, node: NodeId) -> bool {
+        self.is_listed(node) && !self.rare.unverified.contains(&node)
+    }
+
+    fn is_listed(&self, node: NodeId) -> bool {
+        [&self.isr, &self.rare.elr, &self.rare.last_in_sync].iter().any(|list| list.contains(&node))
     }
 
     /// Returns the new leader if `change` is an unclean election.
@@ -141,9 +140,8 @@ impl Partition {
         if self.has_leader() {
             return None;
         }
-        let mut having =
-            [&self.isr[..], &self.rare.elr, &self.rare.last_known_elr].into_iter().flatten().copied();
-        let last = having.next().filter(|last| having.all(|other| other == *last))?;
+        let mut having = self.replicas.iter().copied().filter(|id| self.was_in_sync(*id));
+        let last = having.next().filter(|_| having.next().is_none())?;
         let mut after = self.clone();
         after.merge(change);
         let is_real = |directory: &Uuid| *directory >= RESERVED_DIRECTORIES;
@@ -160,7 +158,7 @@ impl Partition {
     /// Returns the replica that automatic balancing is adding, unless it has all committed records.
     pub fn unfinished_copy(&self) -> Option<NodeId> {
         let added = self.rare.balancer_reason.as_ref().and(self.rare.adding_replicas.first());
-        added.copied().filter(|id| !self.isr.contains(id) && !self.rare.elr.contains(id))
+        added.copied().filter(|id| !self.is_listed(*id))
     }
 
     /// The log directory of a node's replica.
@@ -180,7 +178,7 @@ impl Partition {
                 elr: Nodes::from_slice(record.eligible_leader_replicas.as_deref().unwrap_or_default()),
                 last_known_elr: Nodes::from_slice(record.last_known_elr.as_deref().unwrap_or_default()),
                 unverified: Nodes::from_slice(&record.unverified_replicas),
-                was_leader_alone: record.was_leader_alone,
+                last_in_sync: Nodes::from_slice(&record.last_in_sync),
                 awaits_recovery: record.awaits_recovery,
                 balancer_reason: record.balancer_reason.clone(),
             }),
@@ -214,11 +212,31 @@ impl Partition {
             last_known_elr: some(&self.rare.last_known_elr),
             balancer_reason: self.rare.balancer_reason.clone(),
             unverified_replicas: self.rare.unverified.to_vec(),
-            was_leader_alone: self.rare.was_leader_alone,
+            last_in_sync: self.rare.last_in_sync.to_vec(),
             awaits_recovery: self.rare.awaits_recovery,
             ..Default::default()
         };
         Change::versioned(record, version.partition_record())
+    }
+
+    /// Whether a change of `min.insync.replicas` changes the partition.
+    pub(crate) fn has_eligibility(&self) -> bool {
+        [&self.rare.elr, &self.rare.last_known_elr, &self.rare.last_in_sync]
+            .iter()
+            .any(|list| !list.is_empty())
+    }
+
+    /// Forgets which replicas outside the ISR are complete, since a leader may now commit without them.
+    pub(crate) fn clear_eligibility(&mut self) {
+        // Kafka counts this as a change only if its own lists had members.
+        let is_counted = !self.rare.elr.is_empty() || !self.rare.last_known_elr.is_empty();
+        let epoch = PartitionEpoch(self.partition_epoch.0.wrapping_add(is_counted.into()));
+        self.merge(&PartitionChangeRecord {
+            eligible_leader_replicas: Some(Vec::new()),
+            last_known_elr: Some(Vec::new()),
+            ..Default::default()
+        });
+        self.partition_epoch = epoch;
     }
 
     /// Applies a change record to the partition (`PartitionRegistration.merge`).
@@ -247,14 +265,20 @@ impl Partition {
         if let Some(last_known) = &change.last_known_elr {
             self.rare.last_known_elr = Nodes::from_slice(last_known);
         }
-        if !(self.rare.unverified.is_empty() && change.unverified_replicas.is_empty()) {
-            let is_unverified =
-                |id: &NodeId| self.rare.unverified.contains(id) || change.unverified_replicas.contains(id);
-            let unverified = self.rare.elr.iter().copied().filter(is_unverified).collect();
-            self.rare.unverified = unverified;
+        if change.leader != NO_LEADER_CHANGE {
+            self.leader = change.leader;
+            self.leader_epoch = LeaderEpoch(self.leader_epoch.0.wrapping_add(1));
         }
-        if change.was_leader_alone || (self.rare.was_leader_alone && change.leader.0 >= 0) {
-            self.rare.was_leader_alone = change.was_leader_alone;
+        if self.rare.last_in_sync != change.last_in_sync {
+            self.rare.last_in_sync = Nodes::from_slice(&change.last_in_sync);
+        }
+        if !(self.rare.unverified.is_empty() && change.unverified_replicas.is_empty()) {
+            let is_unverified = |id: &NodeId| {
+                (self.rare.unverified.contains(id) || change.unverified_replicas.contains(id))
+                    && self.is_listed(*id)
+                    && !(self.has_leader() && self.isr.contains(id))
+            };
+            self.rare.unverified = self.replicas.iter().copied().filter(is_unverified).collect();
         }
         if change.replicas.is_some() || change.adding_replicas.is_some() || change.removing_replicas.is_some()
         {
@@ -264,10 +288,6 @@ impl Partition {
             self.rare.awaits_recovery = false;
         }
         self.rare.shrink();
-        if change.leader != NO_LEADER_CHANGE {
-            self.leader = change.leader;
-            self.leader_epoch = LeaderEpoch(self.leader_epoch.0.wrapping_add(1));
-        }
         if change.leader_recovery_state != NO_RECOVERY_CHANGE {
             self.recovering = change.leader_recovery_state == 1;
         }

@@ -4,8 +4,8 @@
 use std::fmt::Write;
 
 use chronik_metadata::cluster::{
-    Activate, Ask, ClusterMachine, ClusterOptions, ClusterState, Command, CreateTopics, Heartbeat,
-    InitialLevels, MetadataVersion, NewTopic, Partition, RegisterBroker, SUPPORTED_FEATURES, Seed,
+    Activate, Ask, ClusterMachine, ClusterOptions, ClusterState, Command, CreateTopics, ElectMostComplete,
+    Heartbeat, InitialLevels, MetadataVersion, NewTopic, Partition, RegisterBroker, SUPPORTED_FEATURES, Seed,
 };
 use chronik_metadata::image::ImageBuilder;
 use chronik_metadata::leader::{Batch, Leader};
@@ -177,6 +177,11 @@ pub fn topic(topic_name: &str, partitions: i32, replication_factor: i16) -> NewT
 
 pub fn create(topics: Vec<NewTopic>) -> CreateTopics {
     CreateTopics { principal: None, topics, validate_only: false, seed: Seed(42) }
+}
+
+/// Returns the elections that follow a heartbeat of every broker.
+pub fn all_leaderless(state: &ClusterState) -> ElectMostComplete {
+    ElectMostComplete { partitions: state.leaderless().map(|(topic, index, _)| (topic.id, index)).collect() }
 }
 
 /// Formats a change as one line, omitting uninteresting fields.

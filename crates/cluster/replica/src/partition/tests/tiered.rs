@@ -35,6 +35,7 @@ fn a_follower_keeps_the_leaders_start_until_tiering_is_switched_off() {
     );
     assert!(start_behind(&follower, 3, (0, 9)));
     let position = Position {
+        awaits_epoch_start: true,
         end: Offset(9),
         last_epoch: LeaderEpoch(1),
         start: Offset(2),

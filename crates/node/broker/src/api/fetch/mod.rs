@@ -289,6 +289,7 @@ fn open_session(
                 last_fetched_epoch: partition.last_fetched_epoch,
                 log_start_offset: partition.log_start_offset,
                 high_watermark: partition.high_watermark,
+                awaits_epoch_start: partition.awaits_epoch_start,
                 cursor: if is_streamed && partition.sends_ahead { Cursor::CONTINUE } else { Cursor::RESTART },
             };
             (key(partition.index), wanted)

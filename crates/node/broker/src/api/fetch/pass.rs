@@ -53,7 +53,7 @@ pub(super) struct Pass {
     quota: Option<bool>,
     /// Bytes read from throttled replicas.
     throttled_bytes: u64,
-    /// A partition has an error, a diverging epoch, a preferred read replica or an awaited commit, so respond at once.
+    /// A partition has an error, a diverging epoch, a preferred read replica, or news that a follower awaits.
     is_urgent: bool,
     /// More records are available than fit in the response, so waiting cannot add any.
     is_full: bool,
@@ -174,7 +174,10 @@ impl Pass {
                     (refused(scan.image, &key, code, scan.limits.requester.header.version), true)
                 }
             };
-        let has_changed = session.slot(at).is_some_and(|slot| slot.has_changed(reported_state(&answer)));
+        let has_reached_epoch = answer.epoch_start.is_some_and(|start| start <= wanted.fetch_offset);
+        let has_changed = has_reached_epoch
+            || session.slot(at).is_some_and(|slot| slot.has_changed(reported_state(&answer)));
+        self.is_urgent |= has_reached_epoch;
         self.is_urgent |=
             has_changed && answer.high_watermark > wanted.high_watermark && scan.limits.is_follower();
         if !scan.context.incremental || read_again || has_changed {
@@ -221,6 +224,9 @@ impl Pass {
             }
             let mut answer = without_records(partition, &readable.offsets);
             answer.continued_offset = scan.limits.is_streamed().then(|| wanted.read_offset());
+            let is_asked = wanted.awaits_epoch_start && scan.limits.is_follower();
+            answer.epoch_start =
+                Some(readable.offsets.epoch_start).filter(|start| is_asked && *start > Offset::ZERO);
             let location = scan.locate(partition, &wanted, &readable, &mut answer);
             let is_last_room = max_bytes == left;
             let mut visit = Visit {
@@ -467,6 +473,7 @@ impl Pass {
                 let failed = has_failed(&answer);
                 let is_included = !answer.records.is_empty()
                     || failed
+                    || answer.epoch_start.is_some()
                     || !context.incremental
                     || slot.has_changed(reported_state(&answer));
                 if !is_included {

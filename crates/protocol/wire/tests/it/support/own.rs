@@ -38,6 +38,7 @@ pub(crate) fn fetch(request: messages::FetchRequest, version: i16) -> FetchReque
         log_start_offset: part.log_start_offset,
         max_bytes: part.partition_max_bytes,
         sends_ahead: part.sends_ahead,
+        awaits_epoch_start: part.awaits_epoch_start,
         replica_directory_id: part.replica_directory_id,
         high_watermark: part.high_watermark,
     };
@@ -105,6 +106,7 @@ pub(crate) fn fetched(response: messages::FetchResponse, version: i16) -> FetchR
         preferred_read_replica: part.preferred_read_replica,
         records: part.records.map_or(Records::Null, Records::Bytes),
         continued_offset: Some(part.continued_offset).filter(|offset| *offset != Offset::NONE),
+        epoch_start: Some(part.epoch_start).filter(|offset| *offset != Offset::NONE),
     };
     let topic = |topic: messages::fetch_response::FetchableTopicResponse| FetchedTopic {
         topic: key(&topic.topic, topic.topic_id.0, version >= 13),

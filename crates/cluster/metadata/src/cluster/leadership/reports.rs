@@ -1,0 +1,158 @@
+//! What brokers have told the active controller about the logs of partitions without a leader. It is in memory only, and
+//! brokers repeat it with their heartbeats.
+//!
+//! A log does not change while nobody leads, so a report holds until the leader epoch or the broker's epoch changes.
+
+use std::collections::BTreeMap;
+
+use chronik_types::{BrokerEpoch, LeaderEpoch, Millis, NodeId, Offset};
+use smallvec::SmallVec;
+
+use crate::cluster::{Broker, ClusterState, Partition, PartitionKey};
+
+/// For how many session timeouts a comparison waits for a broker that runs, but shows no log.
+const SESSIONS_MAX: i64 = 5;
+
+/// How complete a replica's log is. Of two logs with an epoch, the greater is the more complete.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LogEnd {
+    /// The last leader epoch in which the log has caught up with its leader, or -1.
+    pub epoch: LeaderEpoch,
+    pub offset: Offset,
+    /// The log start offset. Of two logs that end alike, only the one that starts later knows of a deletion.
+    pub start: Offset,
+}
+
+/// A broker's report about one of its replicas.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LogReport {
+    pub partition: PartitionKey,
+    /// The partition's leader epoch at that time.
+    pub leader_epoch: LeaderEpoch,
+    /// `None` if the log is not open.
+    pub end: Option<LogEnd>,
+}
+
+/// The reports about all partitions. Times are on the shell's monotonic clock.
+#[derive(Clone, Debug)]
+pub struct LogReports {
+    session_ms: i64,
+    now: Millis,
+    heard: BTreeMap<NodeId, Heard>,
+    rounds: BTreeMap<PartitionKey, Round>,
+}
+
+/// When a broker was heard, whether it is fenced or not.
+#[derive(Clone, Copy, Debug)]
+struct Heard {
+    last: Millis,
+    /// Since when it has been heard as a fenced broker, without a session timeout of silence.
+    fenced_since: Option<Millis>,
+}
+
+/// The reports about a partition in one leader epoch.
+#[derive(Clone, Debug)]
+pub(super) struct Round {
+    leader_epoch: LeaderEpoch,
+    began: Millis,
+    logs: SmallVec<[(NodeId, BrokerEpoch, Option<LogEnd>); 3]>,
+}
+
+impl Round {
+    /// Returns a broker's report, if its present process has sent one.
+    #[expect(clippy::option_option, reason = "no report, or a report of no log")]
+    pub(super) fn report_of(&self, broker: &Broker) -> Option<Option<LogEnd>> {
+        self.logs
+            .iter()
+            .find(|(id, epoch, _)| (*id, *epoch) == (broker.id, broker.epoch))
+            .map(|(.., end)| *end)
+    }
+}
+
+impl LogReports {
+    /// `session_ms` is `broker.session.timeout.ms`.
+    pub(crate) fn new(session_ms: i64) -> Self {
+        LogReports { session_ms, now: Millis(0), heard: BTreeMap::new(), rounds: BTreeMap::new() }
+    }
+
+    /// Notes that a broker was heard, with these reports. Returns the partitions that may now elect a leader.
+    pub(crate) fn note(
+        &mut self,
+        state: &ClusterState,
+        id: NodeId,
+        now: Millis,
+        logs: &[LogReport],
+    ) -> Vec<PartitionKey> {
+        self.now = now;
+        let active = state.broker(id).filter(|broker| broker.is_active());
+        let since = self.recently_heard(id).and_then(|heard| heard.fenced_since).unwrap_or(now);
+        self.heard.insert(id, Heard { last: now, fenced_since: active.is_none().then_some(since) });
+        if self.rounds.len() > state.leaderless_count() {
+            self.rounds.retain(|key, _| state.find(*key).is_some_and(|(.., it)| !it.has_leader()));
+        }
+        let Some(broker) = active else { return Vec::new() };
+        let mut partitions = Vec::new();
+        for report in logs {
+            let is_current = |it: &Partition| {
+                !it.has_leader() && it.leader_epoch == report.leader_epoch && it.replicas.contains(&id)
+            };
+            if state.find(report.partition).is_some_and(|(.., it)| is_current(it)) {
+                let logs = &mut self.begin(report.partition, report.leader_epoch).logs;
+                logs.retain(|(other, ..)| *other != id);
+                logs.push((id, broker.epoch, report.end));
+                partitions.push(report.partition);
+            }
+        }
+        if !broker.reports_logs() {
+            for (topic, index, partition) in state.leaderless().filter(|(.., it)| it.replicas.contains(&id)) {
+                self.begin((topic.id, index), partition.leader_epoch);
+                partitions.push((topic.id, index));
+            }
+        }
+        partitions.sort_unstable();
+        partitions.dedup();
+        partitions
+    }
+
+    /// See [`crate::cluster::ClusterMachine::lacks_reports`].
+    pub(crate) fn are_incomplete(&self, state: &ClusterState) -> bool {
+        state.leaderless().any(|(topic, index, partition)| {
+            let round = self.round((topic.id, index), partition);
+            let mut active =
+                partition.replicas.iter().filter_map(|id| state.broker(*id)).filter(|it| it.is_active());
+            active.clone().count() > 1
+                && active.any(|broker| {
+                    broker.reports_logs() && round.and_then(|it| it.report_of(broker)).is_none()
+                })
+        })
+    }
+
+    pub(super) fn round(&self, key: PartitionKey, partition: &Partition) -> Option<&Round> {
+        self.rounds.get(&key).filter(|round| round.leader_epoch == partition.leader_epoch)
+    }
+
+    /// Whether a broker that has shown no log may still do so. It has a session timeout from the round's first report,
+    /// and from its own last heartbeat, since Kafka would not have given up on it sooner. A broker that goes on sending
+    /// heartbeats, such as one that opens its logs, has [`SESSIONS_MAX`] of them.
+    pub(super) fn awaits(&self, round: Option<&Round>, id: NodeId) -> bool {
+        let began = round.map_or(self.now, |round| round.began);
+        let sessions_since = |time: Millis| (self.now.0 - time.0) / self.session_ms.max(1);
+        sessions_since(began) < 1
+            || self
+                .recently_heard(id)
+                .is_some_and(|it| sessions_since(it.fenced_since.unwrap_or(began)) < SESSIONS_MAX)
+    }
+
+    fn recently_heard(&self, id: NodeId) -> Option<&Heard> {
+        self.heard.get(&id).filter(|heard| self.now.0 - heard.last.0 < self.session_ms)
+    }
+
+    fn begin(&mut self, key: PartitionKey, leader_epoch: LeaderEpoch) -> &mut Round {
+        let empty = Round { leader_epoch, began: self.now, logs: SmallVec::new() };
+        let round = self.rounds.entry(key).or_insert_with(|| empty.clone());
+        if round.leader_epoch != leader_epoch {
+            *round = empty;
+        }
+        round
+    }
+}

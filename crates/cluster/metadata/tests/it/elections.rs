@@ -1,0 +1,262 @@
+//! Elections by a comparison of logs, one example for each rule. `cargo elections` checks them in every state.
+
+use chronik_metadata::cluster::*;
+use chronik_metadata::records::{Change, FeatureRangeRecord, PartitionChangeRecord};
+use chronik_types::{BrokerEpoch, LeaderEpoch, Millis, NodeId, Offset, PartitionIndex};
+use uuid::Uuid;
+
+use crate::partitions::nodes;
+use crate::support::*;
+
+const SESSION_MS: i64 = 9000;
+
+/// How a broker's last process has ended.
+#[derive(Clone, Copy)]
+enum End {
+    Clean,
+    /// Its disk shows no loss.
+    Killed,
+    Crashed,
+}
+
+/// Returns three Chronik brokers and one partition with these replicas.
+fn cluster(replicas: &[i32], min_isr: &str, has_elr: bool) -> Cluster {
+    let mut cluster = Cluster::unformed();
+    let mut levels = InitialLevels::default();
+    levels.set(ELIGIBLE_LEADER_REPLICAS_VERSION, has_elr.into()).unwrap();
+    cluster.ask(Activate { bootstrap: levels.records() });
+    for id in 1..=3 {
+        cluster.start(id, registration(id));
+    }
+    let assignments = vec![(PartitionIndex(0), nodes(replicas))];
+    cluster.ask(create(vec![NewTopic { assignments, ..topic("t", -1, -1) }]));
+    cluster.set("min.insync.replicas", min_isr);
+    cluster
+}
+
+/// Returns a cluster whose three replicas have failed together.
+fn after_an_outage(min_isr: &str, has_elr: bool) -> Cluster {
+    let mut cluster = cluster(&[1, 2, 3], min_isr, has_elr);
+    let brokers = [1, 2, 3].map(|id| (NodeId(id), cluster.epoch(id))).to_vec();
+    cluster.ask(FenceBrokers { brokers }).unwrap();
+    cluster
+}
+
+impl Cluster {
+    fn start(&mut self, id: i32, mut command: RegisterBroker) {
+        let Feature { name, max, .. } = CHRONIK_FEATURE;
+        command.features.push(FeatureRangeRecord {
+            name: name.into(),
+            max_supported_version: max,
+            ..Default::default()
+        });
+        let incarnation = Uuid::from_u128(1000 + self.leader.end().0 as u128);
+        self.ask(RegisterBroker { incarnation, session_is_valid: false, ..command }).unwrap();
+        self.beat(id);
+    }
+
+    fn start_after(&mut self, end: End, ids: &[i32]) {
+        for &id in ids {
+            let (epoch, none) = (self.epoch(id), BrokerEpoch(-1));
+            let (previous_epoch, killed_epoch) = match end {
+                End::Clean => (epoch, none),
+                End::Killed => (none, epoch),
+                End::Crashed => (none, none),
+            };
+            self.start(id, RegisterBroker { previous_epoch, killed_epoch, ..registration(id) });
+        }
+    }
+
+    /// Has brokers report their logs at a time, each as its id, epoch and end offset. Returns the leader, or -1.
+    fn report(&mut self, now_ms: i64, logs: &[(i32, i32, i64)]) -> i32 {
+        for &(id, epoch, offset) in logs {
+            self.report_log(
+                now_ms,
+                id,
+                LogEnd { epoch: LeaderEpoch(epoch), offset: Offset(offset), start: Offset::ZERO },
+            );
+        }
+        self.partition("t", 0).leader.0
+    }
+
+    fn report_log(&mut self, now_ms: i64, id: i32, end: LogEnd) {
+        let partition = (self.state().topic_id("t").unwrap(), PartitionIndex(0));
+        let report =
+            LogReport { partition, leader_epoch: self.partition("t", 0).leader_epoch, end: Some(end) };
+        if let Some(command) = self.leader.machine_mut().note_heard(NodeId(id), Millis(now_ms), &[report]) {
+            self.ask(command);
+        }
+    }
+}
+
+#[test]
+fn brokers_that_are_fenced_together_leave_kafkas_fields_as_if_fenced_one_by_one() {
+    for (min_isr, has_elr) in [("1", true), ("2", true), ("3", true), ("2", false)] {
+        let together = after_an_outage(min_isr, has_elr).partition("t", 0);
+        let mut cluster = cluster(&[1, 2, 3], min_isr, has_elr);
+        (1..=3).for_each(|id| cluster.fence(id));
+        let fields = |it: &Partition| (it.isr.clone(), it.rare.elr.clone(), it.rare.last_known_elr.clone());
+        assert_eq!(fields(&together), fields(&cluster.partition("t", 0)));
+        assert!((1..=3).all(|id| together.is_complete(NodeId(id))));
+    }
+}
+
+#[test]
+fn a_killed_replica_waits_for_one_that_has_stopped_cleanly() {
+    let mut cluster = after_an_outage("2", true);
+    cluster.start_after(End::Killed, &[3]);
+    cluster.fence(3);
+    cluster.start_after(End::Clean, &[3]);
+    cluster.report(0, &[(3, 0, 100)]);
+    assert_eq!(cluster.report(SESSION_MS, &[(3, 0, 100)]), -1, "a clean restart verifies nothing");
+    cluster.start_after(End::Clean, &[2]);
+    assert_eq!(cluster.partition("t", 0).leader, NodeId(2));
+}
+
+#[test]
+fn the_most_complete_log_is_elected_with_and_without_elr() {
+    for (end, has_elr) in [(End::Killed, true), (End::Crashed, true), (End::Killed, false)] {
+        let mut cluster = after_an_outage("2", has_elr);
+        cluster.start_after(end, &[1, 2, 3]);
+        assert_eq!(cluster.report(0, &[(3, 0, 900), (2, 1, 500)]), -1, "1 is about to report");
+        assert_eq!(cluster.report(0, &[(1, 1, 499)]), 2);
+        assert!(!cluster.partition("t", 0).recovering);
+    }
+}
+
+#[test]
+fn a_log_whose_records_were_all_deleted_is_more_complete_than_an_old_copy() {
+    let mut cluster = after_an_outage("3", true);
+    cluster.set("min.insync.replicas", "2");
+    cluster.start_after(End::Killed, &[1, 2, 3]);
+    assert_eq!(cluster.report(0, &[(1, 0, 100), (2, -1, 900), (3, -1, 0)]), 2);
+}
+
+#[test]
+fn deleted_records_do_not_come_back() {
+    let mut cluster = after_an_outage("1", true);
+    cluster.start_after(End::Killed, &[1, 2, 3]);
+    cluster.report_log(0, 2, LogEnd { epoch: LeaderEpoch(0), offset: Offset(100), start: Offset(90) });
+    assert_eq!(cluster.report(0, &[(1, 0, 100), (3, 0, 100)]), 2);
+}
+
+#[test]
+fn two_of_three_go_on_after_a_session_if_their_disks_show_no_loss() {
+    for (end, survivors, leader) in
+        [(End::Killed, [1, 2], 2), (End::Crashed, [1, 2], -1), (End::Crashed, [3, 2], 2)]
+    {
+        let mut cluster = after_an_outage("2", true);
+        cluster.start_after(end, &survivors);
+        let logs = [(survivors[0], 0, 4), (survivors[1], 0, 5)];
+        assert_eq!(cluster.report(0, &logs), -1);
+        assert_eq!(cluster.report(SESSION_MS - 1, &logs), -1);
+        assert_eq!(cluster.report(SESSION_MS, &logs), leader);
+    }
+}
+
+#[test]
+fn the_last_leader_waits_for_enough_others_until_they_are_unregistered() {
+    let mut cluster = after_an_outage("2", true);
+    cluster.start_after(End::Crashed, &[2, 3]);
+    cluster.fence(2);
+    cluster.report(0, &[(3, 0, 5)]);
+    assert_eq!(cluster.report(9 * SESSION_MS, &[(3, 0, 5)]), -1, "Kafka would elect it");
+    cluster.ask(UnregisterBroker { id: NodeId(2) }).unwrap();
+    assert_eq!(cluster.report(9 * SESSION_MS, &[(3, 0, 5)]), 3);
+}
+
+#[test]
+fn the_only_in_sync_replica_does_not_wait_for_one_that_is_down() {
+    let mut cluster = cluster(&[1, 2], "1", true);
+    cluster.fence(2);
+    cluster.fence(1);
+    cluster.start_after(End::Killed, &[1]);
+    assert_eq!(cluster.report(0, &[(1, 0, 5)]), 1);
+    assert!(!cluster.partition("t", 0).recovering);
+}
+
+#[test]
+fn an_unclean_election_waits_for_kafkas_session_and_takes_the_most_complete() {
+    let mut cluster = cluster(&[1, 2, 3], "1", true);
+    cluster.set("unclean.leader.election.enable", "true");
+    assert_eq!(cluster.propose(0, &[1]), None);
+    cluster.fence(1);
+    let logs = [(2, 0, 4), (3, 0, 5)];
+    assert_eq!(cluster.report(0, &logs), -1);
+    cluster.leader.machine_mut().note_heard(NodeId(1), Millis(1000), &[]);
+    assert_eq!(cluster.report(SESSION_MS, &logs), -1, "1 has been heard since");
+    let before = cluster.partition("t", 0);
+    assert_eq!(cluster.report(SESSION_MS + 1000, &logs), 3);
+    assert!(before.is_unclean_election(&cluster.partition("t", 0)));
+}
+
+#[test]
+fn an_operator_ends_the_wait_and_gets_the_most_complete() {
+    let mut cluster = cluster(&[1, 2, 3], "1", true);
+    assert_eq!(cluster.propose(0, &[1]), None);
+    cluster.fence(1);
+    assert!(cluster.leader.machine().lacks_reports());
+    assert_eq!(cluster.report(0, &[(2, 0, 4), (3, 0, 5)]), -1);
+    assert!(!cluster.leader.machine().lacks_reports());
+    cluster.elect(Election::Unclean, &[0]);
+    assert_eq!(cluster.partition("t", 0).leader, NodeId(3));
+}
+
+#[test]
+fn a_reassignment_keeps_enough_complete_logs() {
+    let mut cluster = cluster(&[1, 2], "2", true);
+    cluster.fence(2);
+    cluster.reassign(0, Some(&[2, 3]));
+    assert_eq!(cluster.propose(0, &[1, 3]), None);
+    assert_eq!(cluster.partition("t", 0).isr, nodes(&[1, 3]));
+    cluster.reassign(0, None);
+    assert!(cluster.partition("t", 0).is_reassigning(), "cancelling would leave one too");
+    cluster.beat(2);
+    cluster.propose(0, &[1, 3, 2]);
+    assert_eq!(cluster.partition("t", 0).replicas, nodes(&[2, 3]));
+}
+
+#[test]
+fn an_elr_that_release_1_0_has_written_is_understood() {
+    let mut cluster = cluster(&[1, 2, 3], "1", true);
+    let record = PartitionChangeRecord {
+        topic_id: cluster.state().topic_id("t").unwrap(),
+        partition_id: PartitionIndex(0),
+        leader: NodeId::NONE,
+        isr: Some(Vec::new()),
+        eligible_leader_replicas: Some(nodes(&[1, 2, 3])),
+        last_known_elr: Some(nodes(&[1])),
+        unverified_replicas: nodes(&[1, 2]),
+        ..Default::default()
+    };
+    chronik_metadata::machine::Machine::apply(cluster.leader.machine_mut(), &Change::versioned(record, 2));
+    let mut cluster = cluster.succeeded(STEP_PARTITIONS);
+    cluster.ask(ElectLeaderless { broker: NodeId(1) });
+    let partition = cluster.partition("t", 0);
+    assert_eq!(partition.leader, NodeId(3), "the others are unverified");
+    assert!(partition.rare.elr.is_empty(), "it commits alone");
+}
+
+#[test]
+fn a_lost_broker_is_fenced_once_the_others_have_answered_or_are_lost_too() {
+    let cluster = cluster(&[1, 2, 3], "2", true);
+    let (state, epoch) = (cluster.state(), |id| cluster.epoch(id));
+    let fenced = |sessions: &mut Sessions, now_ms| -> Vec<i32> {
+        sessions.to_fence(state, NodeId(9), Millis(now_ms)).iter().map(|(id, _)| id.0).collect()
+    };
+    let mut sessions = Sessions::start(state, SESSION_MS, Millis(0));
+    sessions.lost(NodeId(1), epoch(1));
+    let mut unheard = sessions.clone();
+    assert!(fenced(&mut unheard, 0).is_empty());
+    unheard.answer_roll_call(NodeId(3), Millis(1));
+    unheard.heard(NodeId(2), epoch(2), Offset(1), Millis(1));
+    assert!(fenced(&mut unheard, 1499).is_empty(), "the fetch may be that of a new process");
+    assert_eq!(fenced(&mut unheard, 1500), [1, 3]);
+
+    [2, 3].into_iter().for_each(|id| sessions.heard(NodeId(id), epoch(id), Offset(1), Millis(100)));
+    assert!(fenced(&mut sessions, 200).is_empty());
+    sessions.answer_roll_call(NodeId(2), Millis(201));
+    assert!(fenced(&mut sessions, 5000).is_empty());
+    sessions.answer_roll_call(NodeId(3), Millis(202));
+    assert_eq!(fenced(&mut sessions, 5000), [1]);
+}

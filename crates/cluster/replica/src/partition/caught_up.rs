@@ -1,0 +1,72 @@
+//! The last leader epoch in which a replica has caught up, by which [elections](chronik_metadata::cluster::LogEnd) rank
+//! its log.
+//!
+//! A leader commits the records of earlier epochs without writing one of its own. Ranked by its last batch, such a log
+//! would lose against an uncommitted tail of an epoch in between (Raft paper, figure 8). So a replica records on its disk
+//! that it has reached the start of the leader's epoch, and counts for the high watermark only from then on. A batch of
+//! that epoch shows the same, so producers do not wait for this.
+
+use std::sync::Arc;
+
+use chronik_log::{CaughtUp, Log};
+use chronik_metadata::cluster::LogEnd;
+use chronik_types::{LeaderEpoch, Offset};
+
+use super::{Partition, Role, State};
+
+/// Records durably that each log has reached the start of a leader epoch, with one sync for each log directory. Errors
+/// are reported to the directory. Blocks.
+pub fn persist_epochs(mut logs: Vec<(Arc<Partition>, CaughtUp)>) {
+    while let Some(dir) = logs.first().map(|(first, _)| first.dir.load_full()) {
+        let here: Vec<_> = logs.extract_if(.., |(partition, _)| partition.is_in(&dir)).collect();
+        for (partition, caught_up) in &here {
+            dir.bounds.note_caught_up(partition.topic_id, partition.name.partition, *caught_up);
+        }
+        if let Err(error) = dir.bounds.sync() {
+            dir.failed(&error);
+        }
+        for (partition, caught_up) in here {
+            let mut state = partition.state.lock();
+            state.caught_up = state.caught_up.max(caught_up);
+            state.advance();
+        }
+    }
+}
+
+impl Partition {
+    /// Returns how complete the log is. `None` once it is closed.
+    pub fn log_end(&self) -> Option<LogEnd> {
+        let state = self.state.lock();
+        let log = state.log.as_ref()?;
+        let epoch = if chronik_types::planted!(RankByLastBatch) {
+            last_epoch(log)
+        } else {
+            state.caught_up_epoch(log)
+        };
+        Some(LogEnd { epoch, offset: log.end_offset(), start: log.start_offset() })
+    }
+
+    /// On a leader that has yet to record the start of its epoch, returns that.
+    pub fn unrecorded_epoch(&self) -> Option<CaughtUp> {
+        self.state.lock().unrecorded_epoch()
+    }
+}
+
+impl State {
+    /// See [`LogEnd::epoch`].
+    pub(super) fn caught_up_epoch(&self, log: &Log) -> LeaderEpoch {
+        let has_lost_it = log.end_offset() < self.caught_up.epoch_start;
+        if has_lost_it { last_epoch(log) } else { last_epoch(log).max(self.caught_up.epoch) }
+    }
+
+    pub(super) fn unrecorded_epoch(&self) -> Option<CaughtUp> {
+        let Role::Leader(leading) = &self.role else { return None };
+        let is_needed = leading.epoch_start > Offset::ZERO && !leading.others.is_empty();
+        (self.caught_up.epoch < self.leader_epoch && is_needed)
+            .then_some(CaughtUp { epoch: self.leader_epoch, epoch_start: leading.epoch_start })
+    }
+}
+
+fn last_epoch(log: &Log) -> LeaderEpoch {
+    log.epoch_at(log.end_offset().plus(-1)).unwrap_or(LeaderEpoch::NONE)
+}
