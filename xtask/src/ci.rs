@@ -42,6 +42,7 @@ fn ci_steps(xtask: &Path) -> Vec<Step> {
         suites("ship", "clients/run quick ship"),
         suites("helm", "clients/run quick helm"),
         suites("clients", "clients/run quick"),
+        Step::new("elections", "cargo elections"),
         Step::new("seeds", "cargo sim --quick"),
         Step::new("scenarios", "cargo sim --seeds 1 --from 500"),
         Step::new("planted", "cargo sim --find-planted --skip-slow"),

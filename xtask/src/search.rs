@@ -60,6 +60,9 @@ pub fn run(options: &Options) -> Result<()> {
         }));
         steps.push(Step::new("seeds", &format!("{SIMULATOR} --seeds 30 --from 500")));
         steps.push(Step::new("planted", &format!("{SIMULATOR} --find-planted")));
+        for bounds in ["--without-rules", "--faults 3", "--writes 2"] {
+            steps.push(Step::new("elections", &format!("cargo elections {bounds}")));
+        }
         steps.extend(properties());
         steps.extend(other_builds());
         // Together they would take longer than a job on GitHub may.

@@ -1,0 +1,494 @@
+//! One partition on three brokers: its states, and the steps between them.
+//!
+//! Replication is taken as correct. A fetch makes a follower's log the leader's, and a record is acknowledged as soon as
+//! all members of a large enough ISR have confirmed it. Timers, heartbeats and faults are free choices.
+
+use crate::controller::{Controller, Reports, Request, Stop, Version};
+use crate::kafka::{Kafka, Metadata};
+use crate::properties::{self, History, Violation};
+use crate::set::{BROKERS, Id, Replicas, Set};
+
+/// The most records that a run can write.
+pub const WRITES_MAX: u8 = 3;
+
+/// What stays the same during a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Scenario {
+    pub has_elr: bool,
+    /// `unclean.leader.election.enable`.
+    pub is_unclean: bool,
+    /// `min.insync.replicas` at the start.
+    pub min_isr: u8,
+    /// The number of replicas at the start.
+    pub factor: u8,
+    pub kafka_brokers: Set,
+}
+
+impl Scenario {
+    pub fn replicas(self) -> Replicas {
+        (1..=self.factor).collect()
+    }
+}
+
+/// What a log can show of itself. The greater is the newer.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Rank {
+    /// The last leader epoch in which it has caught up; 0 if it is empty.
+    pub epoch: u8,
+    pub end: u8,
+}
+
+/// A log. Records are numbered in the order in which they were written, which is also their order in every log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Log {
+    pub records: Set,
+    /// See [`Rank::epoch`].
+    pub epoch: u8,
+}
+
+impl Log {
+    pub fn rank(self) -> Rank {
+        Rank { epoch: self.epoch, end: self.records.len() }
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct State {
+    pub version: Version,
+    /// Whether Kafka has the active controller.
+    pub is_kafka: bool,
+    /// The logs, by broker id. The one at 0 is a copy of an earlier log of `copied`.
+    pub logs: [Log; 4],
+    pub copied: Option<Id>,
+    /// The partition's leader epoch. Epochs are renumbered after each step, so that only their order counts.
+    pub epoch: u8,
+    pub written: u8,
+    /// The epoch of each record.
+    pub epochs: [u8; WRITES_MAX as usize],
+    /// The brokers that have a process, and those of them that are still opening their logs.
+    pub running: Set,
+    pub opening: Set,
+    /// The brokers that have none after a clean stop.
+    pub stopped: Set,
+    /// See [`Reports`].
+    pub reported: Set,
+    pub waited: u8,
+    pub history: History,
+}
+
+impl State {
+    /// The brokers that can lead and follow.
+    pub fn serving(&self) -> Set {
+        self.running - self.opening
+    }
+}
+
+/// What a broker's disk has when the broker starts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Disk {
+    Intact,
+    /// All records, but no evidence of that, as with a weaker `flush.messages`.
+    Unproven,
+    LostTail,
+    /// A copy that was made while the broker ran. It shows no loss.
+    OldCopy,
+    Empty,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Step {
+    Write,
+    Fetch(Id),
+    /// The leader proposes an ISR.
+    AlterIsr(Set),
+    Heartbeat(Id),
+    /// The controller finds that a broker is gone.
+    Detect(Id),
+    /// The controller fences brokers that may be alive, such as paused ones, and no others.
+    Fence(Set),
+    /// A session timeout passes without a leader, and then four more.
+    Wait,
+    Kill(Set),
+    /// Brokers stop cleanly while they cannot reach the controller.
+    Stop(Set),
+    ShutDown(Id),
+    Start(Id, Disk),
+    CopyDisk(Id),
+    /// A broker whose directory is gone creates an empty log.
+    CreateLog(Id),
+    NewController {
+        is_kafka: bool,
+    },
+    RecoverQuorum,
+    /// An operator removes a broker whose disk is lost for good.
+    Unregister(Id),
+    SetMinIsr(u8),
+    Reassign(Replicas),
+    Cancel,
+    ElectPreferred,
+    ElectUnclean,
+}
+
+/// A kind of fault that a search can leave out, to get further with the others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Kind {
+    /// Paused and lagging brokers
+    Pauses,
+    Kills,
+    /// Clean stops
+    Stops,
+    /// Lost tails and empty disks
+    Losses,
+    /// Old copies of a disk
+    Copies,
+    /// Changes of the active controller, also to Kafka and back
+    Controllers,
+    /// Recoveries of the quorum
+    Recoveries,
+    /// Reassignments
+    Moves,
+    /// Elections on request, changes of min.insync.replicas, and unregistered brokers
+    Operator,
+}
+
+impl Step {
+    /// Returns the kind of a step that [`Model::faults`] offers.
+    pub fn kind(self) -> Kind {
+        match self {
+            Step::Fence(_) | Step::AlterIsr(_) => Kind::Pauses,
+            Step::Kill(_) => Kind::Kills,
+            Step::Stop(_) | Step::ShutDown(_) => Kind::Stops,
+            Step::Start(..) => Kind::Losses,
+            Step::CopyDisk(_) => Kind::Copies,
+            Step::NewController { .. } => Kind::Controllers,
+            Step::RecoverQuorum => Kind::Recoveries,
+            Step::Reassign(_) | Step::Cancel => Kind::Moves,
+            _ => Kind::Operator,
+        }
+    }
+}
+
+pub struct Model {
+    pub scenario: Scenario,
+    pub writes: u8,
+    pub controller: Controller,
+    pub initial: State,
+}
+
+impl Model {
+    pub fn new(scenario: Scenario, writes: u8) -> Model {
+        assert!(writes <= WRITES_MAX, "a state has room for the epoch of each record");
+        let (controller, version) = Controller::new(scenario);
+        let history = History::new(controller.metadata(version));
+        let initial = State { version, epoch: 1, running: BROKERS, history, ..State::default() };
+        Model { scenario, writes, controller, initial }
+    }
+
+    pub fn metadata(&self, state: &State) -> Metadata {
+        self.controller.metadata(state.version)
+    }
+
+    /// Adds the steps that a cluster takes by itself, and the starts of intact brokers.
+    pub fn free_steps(&self, state: &State, steps: &mut Vec<Step>) {
+        let now = self.metadata(state);
+        if let Some(leader) = now.leader.filter(|leader| state.serving().has(*leader)) {
+            steps.extend((state.written < self.writes).then_some(Step::Write));
+            let followers = (now.replicas.set() & state.serving()) - now.without_directory - Set::of(leader);
+            for id in followers.iter() {
+                if state.logs[id as usize] != self.fetched(state, id, leader) {
+                    steps.push(Step::Fetch(id));
+                } else if now.active.has(id) && !now.isr.has(id) && (now.isr - now.active).is_empty() {
+                    steps.push(Step::AlterIsr(now.isr | Set::of(id)));
+                }
+            }
+        }
+        let has_news = if now.leader.is_some() { state.running - now.active } else { state.running };
+        steps.extend(has_news.iter().map(Step::Heartbeat));
+        steps.extend((now.active - state.running).iter().map(Step::Detect));
+        steps.extend((now.without_directory & state.running).iter().map(Step::CreateLog));
+        if self.is_at_rest(state) && state.waited < self.longest_wait(state) {
+            steps.push(Step::Wait);
+        }
+        for id in (BROKERS - state.running - now.active).iter() {
+            let is_killed = !state.stopped.has(id);
+            steps.push(Step::Start(id, Disk::Intact));
+            steps.extend(
+                (is_killed && !self.scenario.kafka_brokers.has(id))
+                    .then_some(Step::Start(id, Disk::Unproven)),
+            );
+            let has_copy = state.copied == Some(id) && state.logs[0] != state.logs[id as usize];
+            steps.extend(has_copy.then_some(Step::Start(id, Disk::OldCopy)));
+        }
+    }
+
+    /// Adds the steps that count against the bound: failures, and what an operator does.
+    pub fn faults(&self, state: &State, steps: &mut Vec<Step>) {
+        let now = self.metadata(state);
+        let replicas = now.replicas.set();
+        let is_recovered = self.controller.awaits_recovery(state.version);
+        steps.extend((now.active & replicas).subsets().map(Step::Fence));
+        steps.extend((state.running & replicas).subsets().map(Step::Kill));
+        steps.extend((state.serving() & replicas).subsets().map(Step::Stop));
+        steps.extend((state.serving() & now.active & replicas).iter().map(Step::ShutDown));
+        for id in (replicas - state.running - now.active - now.without_directory).iter() {
+            let has_tail = !state.stopped.has(id) && !state.logs[id as usize].records.is_empty();
+            steps.extend(has_tail.then_some(Step::Start(id, Disk::LostTail)));
+            steps.push(Step::Start(id, Disk::Empty));
+            steps.extend(now.registered.has(id).then_some(Step::Unregister(id)));
+        }
+        if state.copied.is_none() {
+            steps.extend((state.serving() & replicas).iter().map(Step::CopyDisk));
+        }
+        steps.extend(
+            (!state.reported.is_empty() || state.is_kafka).then_some(Step::NewController { is_kafka: false }),
+        );
+        if !state.is_kafka && !is_recovered {
+            steps.push(Step::NewController { is_kafka: true });
+            steps.extend(self.scenario.kafka_brokers.is_empty().then_some(Step::RecoverQuorum));
+        }
+        steps.extend((1..=replicas.len()).filter(|min_isr| *min_isr != now.min_isr).map(Step::SetMinIsr));
+        if (now.adding | now.removing).is_empty() {
+            let targets =
+                now.registered.subsets().filter(|it| it.len() > 1 && *it != replicas && !is_recovered);
+            steps.extend(targets.map(|target| Step::Reassign(target.iter().collect())));
+        } else {
+            steps.push(Step::Cancel);
+        }
+        match now.leader {
+            Some(leader) if state.serving().has(leader) => {
+                steps.extend(
+                    (now.isr - Set::of(leader)).subsets().map(|lagging| Step::AlterIsr(now.isr - lagging)),
+                );
+                steps.push(Step::ElectPreferred);
+            }
+            // The command waits for the reports of the active brokers.
+            None if ((now.active & replicas & state.running) - state.reported).is_empty()
+                || state.is_kafka =>
+            {
+                steps.push(Step::ElectUnclean);
+            }
+            _ => {}
+        }
+    }
+
+    /// Whether Chronik's controller has no leader for the partition, and only time can change that.
+    pub fn is_at_rest(&self, state: &State) -> bool {
+        let now = self.metadata(state);
+        now.leader.is_none()
+            && !state.is_kafka
+            && now.active == state.serving()
+            && !state.reported.is_empty()
+            && state.reported == now.active & now.replicas.set()
+    }
+
+    /// Returns the [`Reports::waited`] after which no broker is waited for.
+    pub fn longest_wait(&self, state: &State) -> u8 {
+        let silent = state.opening | (self.metadata(state).without_directory & self.scenario.kafka_brokers);
+        1 + u8::from(!silent.is_empty())
+    }
+
+    /// Returns the state after a step.
+    ///
+    /// # Errors
+    /// The step breaks a property.
+    pub fn next(&mut self, mut state: State, step: Step) -> Result<State, Violation> {
+        let now = self.metadata(&state);
+        match step {
+            Step::Write => {
+                let log = &mut state.logs[now.leader.expect("a leader writes") as usize];
+                *log = Log { records: log.records | Set::of(state.written), epoch: state.epoch };
+                state.epochs[state.written as usize] = state.epoch;
+                state.written += 1;
+            }
+            Step::Fetch(id) => {
+                state.logs[id as usize] =
+                    self.fetched(&state, id, now.leader.expect("a leader is fetched from"));
+            }
+            Step::AlterIsr(isr) => self.ask(&mut state, Request::AlterIsr(isr))?,
+            Step::Heartbeat(id) => self.heartbeat(&mut state, id)?,
+            Step::Detect(id) if state.is_kafka => self.ask(&mut state, Request::Fence(Set::of(id)))?,
+            Step::Detect(id) => {
+                let fenced = self.controller.fenced_with(state.version, id, now.active - state.running);
+                self.ask(&mut state, Request::Fence(fenced))?;
+            }
+            Step::Fence(brokers) => self.ask(&mut state, Request::Fence(brokers))?,
+            Step::Wait => state.waited += 1,
+            Step::Kill(brokers) => end(&mut state, brokers, false),
+            Step::Stop(brokers) => end(&mut state, brokers, true),
+            Step::ShutDown(id) => {
+                end(&mut state, Set::of(id), true);
+                self.ask(&mut state, Request::ShutDown(id))?;
+            }
+            Step::Start(id, disk) => self.start(&mut state, id, disk)?,
+            Step::CopyDisk(id) => (state.copied, state.logs[0]) = (Some(id), state.logs[id as usize]),
+            Step::CreateLog(id) => {
+                state.reported = state.reported - Set::of(id);
+                self.ask(&mut state, Request::AssignDirectory(id))?;
+            }
+            Step::NewController { is_kafka } => {
+                (state.is_kafka, state.reported, state.waited) = (is_kafka, Set::EMPTY, 0)
+            }
+            Step::RecoverQuorum => self.ask(&mut state, Request::RecoverQuorum)?,
+            Step::Unregister(id) => {
+                state.history.lose(id);
+                state.logs[id as usize] = Log::default();
+                self.ask(&mut state, Request::Unregister(id))?;
+            }
+            Step::SetMinIsr(min_isr) => self.ask(&mut state, Request::SetMinIsr(min_isr))?,
+            Step::Reassign(replicas) => self.ask(&mut state, Request::Reassign(replicas))?,
+            Step::Cancel => self.ask(&mut state, Request::Cancel)?,
+            Step::ElectPreferred => self.ask(&mut state, Request::ElectPreferred)?,
+            Step::ElectUnclean => {
+                let reports = reports(&state);
+                self.ask(&mut state, Request::ElectUnclean(reports))?;
+            }
+        }
+        let after = self.metadata(&state);
+        self.commit(&mut state, after);
+        state.history.observe(self.scenario, step, after, state.serving(), state.is_kafka);
+        renumber_epochs(&mut state);
+        Ok(state)
+    }
+
+    /// Returns a follower's log after a fetch. Only between Chronik brokers does it learn that it has caught up.
+    fn fetched(&self, state: &State, follower: Id, leader: Id) -> Log {
+        let Log { records, epoch } = state.logs[leader as usize];
+        if (self.scenario.kafka_brokers & (Set::of(follower) | Set::of(leader))).is_empty() {
+            return Log { records, epoch };
+        }
+        let own = state.logs[follower as usize];
+        let kept = if (own.records - records).is_empty() { own.epoch } else { 0 };
+        Log { records, epoch: kept.max(last_epoch(state, records)) }
+    }
+
+    fn heartbeat(&mut self, state: &mut State, id: Id) -> Result<(), Violation> {
+        state.opening = state.opening - Set::of(id);
+        if !self.metadata(state).active.has(id) {
+            self.ask(state, Request::Unfence(id))?;
+        }
+        let now = self.metadata(state);
+        if now.leader.is_none() && now.replicas.set().has(id) {
+            if !state.is_kafka {
+                state.reported = state.reported | Set::of(id);
+            }
+            self.ask(state, Request::Compare(reports(state)))?;
+        }
+        Ok(())
+    }
+
+    fn start(&mut self, state: &mut State, id: Id, disk: Disk) -> Result<(), Violation> {
+        let before = state.logs[id as usize];
+        let shorter = before.records - before.records.last().map(Set::of).unwrap_or_default();
+        let (log, stop) = match disk {
+            Disk::Intact if state.stopped.has(id) => (before, Stop::Clean),
+            Disk::Intact => (before, Stop::Killed),
+            Disk::Unproven => (before, Stop::Crashed),
+            Disk::LostTail => (Log { records: shorter, epoch: last_epoch(state, shorter) }, Stop::Crashed),
+            Disk::OldCopy => (std::mem::take(&mut state.logs[0]), Stop::Killed),
+            Disk::Empty => (Log::default(), Stop::DiskReplaced),
+        };
+        let stop =
+            if stop == Stop::Killed && self.scenario.kafka_brokers.has(id) { Stop::Crashed } else { stop };
+        state.copied = state.copied.filter(|_| disk != Disk::OldCopy);
+        if !matches!(disk, Disk::Intact | Disk::Unproven) {
+            state.history.lose(id);
+        }
+        state.history.restart(id, stop);
+        state.logs[id as usize] = log;
+        state.waited = state.waited.min(1);
+        let own = Set::of(id);
+        (state.running, state.opening) = (state.running | own, state.opening | own);
+        (state.stopped, state.reported) = (state.stopped - own, state.reported - own);
+        self.ask(state, Request::Register(id, stop))
+    }
+
+    /// Has the active controller decide a request, and judges the election that may result.
+    fn ask(&mut self, state: &mut State, request: Request) -> Result<(), Violation> {
+        let before = self.metadata(state);
+        let was_recovered = self.controller.awaits_recovery(state.version);
+        let decided = self.controller.decide(state.version, state.is_kafka, request);
+        state.version = decided.version;
+        let after = self.metadata(state);
+        for removed in (before.replicas.set() - after.replicas.set()).iter() {
+            state.logs[removed as usize] = Log::default();
+        }
+        let kafka = Kafka { is_unclean: false, elects: false, ..Kafka::of(self.scenario) };
+        state.history.under_kafka = match request {
+            Request::RecoverQuorum | Request::Cancel => after,
+            _ => kafka.decide(state.history.under_kafka, request),
+        };
+        if let Some(leader) = after.leader.filter(|_| after.leader != before.leader) {
+            let election = properties::Election { leader, request, before, after, was_recovered };
+            properties::check_election(self.scenario, state, &election)?;
+            state.history.elected(self.scenario, &election, state.logs[leader as usize].records);
+        }
+        if after.leader.is_some() || state.is_kafka {
+            state.history.under_kafka = after;
+        }
+        if decided.raises_epoch {
+            (state.epoch, state.reported, state.waited) = (state.epoch + 1, Set::EMPTY, 0);
+        }
+        state.reported = state.reported & after.active;
+        Ok(())
+    }
+
+    /// Lets a running leader begin its epoch, and acknowledge what all in-sync replicas have confirmed.
+    fn commit(&self, state: &mut State, now: Metadata) {
+        let Some(leader) = now.leader.filter(|leader| state.serving().has(*leader)) else { return };
+        let own = &mut state.logs[leader as usize];
+        if !own.records.is_empty() && !self.scenario.kafka_brokers.has(leader) {
+            own.epoch = state.epoch;
+        }
+        let records = own.records;
+        let confirmed = |id: Id| {
+            let log = state.logs[id as usize];
+            let has_fetched = id == leader || log.epoch == self.fetched(state, id, leader).epoch;
+            if has_fetched && (log.records - records).is_empty() { log.records } else { Set::EMPTY }
+        };
+        if now.can_commit() {
+            let committed = now.isr.iter().map(confirmed).fold(records, |all, one| all & one);
+            state.history.acknowledge(committed, now.min_in_sync());
+        }
+    }
+}
+
+fn end(state: &mut State, brokers: Set, is_clean: bool) {
+    state.running = state.running - brokers;
+    state.opening = state.opening - brokers;
+    if is_clean {
+        state.stopped = state.stopped | brokers;
+    }
+}
+
+fn reports(state: &State) -> Reports {
+    if state.is_kafka {
+        return Reports::default();
+    }
+    let mut logs = [Rank::default(); 4];
+    for id in state.reported.iter() {
+        let log = state.logs[id as usize];
+        let epoch =
+            if chronik_types::planted!(RankByLastBatch) { last_epoch(state, log.records) } else { log.epoch };
+        logs[id as usize] = Rank { epoch, ..log.rank() };
+    }
+    Reports { reported: state.reported, logs, running: state.running, waited: state.waited }
+}
+
+fn last_epoch(state: &State, records: Set) -> u8 {
+    records.last().map_or(0, |record| state.epochs[record as usize])
+}
+
+/// Closes the gaps between the epochs that occur in a state.
+fn renumber_epochs(state: &mut State) {
+    let held = state.logs.iter().fold(Set::EMPTY, |all, log| all | log.records);
+    for record in (0..state.written).filter(|record| !held.has(*record)) {
+        state.epochs[record as usize] = 0;
+    }
+    let all = state.logs.iter().map(|log| log.epoch).chain(state.epochs).chain([0, state.epoch]);
+    let used = all.fold(0_u32, |used, epoch| used | 1 << epoch);
+    let all =
+        state.logs.iter_mut().map(|log| &mut log.epoch).chain(&mut state.epochs).chain([&mut state.epoch]);
+    for epoch in all {
+        *epoch = (used & ((1 << *epoch) - 1)).count_ones() as u8;
+    }
+}
