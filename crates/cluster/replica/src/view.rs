@@ -23,6 +23,8 @@ pub struct ReplicaView {
     pub log_end: Offset,
     /// The offset below which the log survives a power failure.
     pub durable: Offset,
+    /// The leader epochs of the log, each with its first offset.
+    pub epochs: Vec<(LeaderEpoch, Offset)>,
     /// The size of the log on disk.
     pub bytes: u64,
     /// Whether the topic is compacted. Each replica compacts independently.

@@ -71,6 +71,8 @@ marks! {
     RecordsSentAhead,
     /// A follower has dropped streamed records, because it had restarted or left the partition since.
     StreamVoided,
+    /// A follower has replaced its log with a new copy of the leader's.
+    LogReplaced,
     /// A leader has stopped sending ahead, because the follower's window is full.
     StreamWindowFull,
 }

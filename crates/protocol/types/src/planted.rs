@@ -128,6 +128,8 @@ faults! {
     RefuseStraddlingBatch,
     /// A follower keeps its old records, although its leader has compacted what it missed.
     KeepStaleRecords,
+    /// A follower that has missed compacted records discards its log before it copies the leader's.
+    DiscardBeforeCopying,
     /// Only a node's death is detected: not a disk that hangs or is slow, a stopped process, or an unreachable broker.
     IgnoreGrayFailures,
     /// A broker with a full disk stays an in-sync replica and a leader.

@@ -179,6 +179,16 @@ impl Network {
         self.lock().slow.insert((Arc::clone(from), Arc::clone(to)), by);
     }
 
+    /// Whether every host reaches every other, without resets and within a fraction of any timeout.
+    pub fn is_whole(&self) -> bool {
+        let state = self.lock();
+        state.cuts.is_empty()
+            && state.firewalled.is_empty()
+            && state.rejected_port.is_none()
+            && state.slow.values().all(|by| *by < RETRANSMISSION)
+            && state.conditions.resets == 0
+    }
+
     /// Removes all partitions, firewalls and added latency.
     pub fn heal(&self) {
         let mut state = self.lock();

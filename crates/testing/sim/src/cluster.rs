@@ -9,6 +9,7 @@ use chronik_types::NodeId;
 use chronik_types::marks::{self, Mark};
 
 use crate::clients::share::Cases;
+use crate::elections::Health;
 use crate::invariants::{Invariants, mirror, tiered};
 use crate::journal;
 use crate::network::Network;
@@ -174,6 +175,7 @@ pub struct Cluster {
     pub held: BTreeSet<NodeId>,
     /// The nodes that have ended by themselves, each with its reason.
     pub ends: Vec<(NodeId, String)>,
+    pub(crate) health: Health,
     repairs: BTreeSet<(Duration, Repair)>,
     lives: BTreeMap<Life, NodeId>,
 }
@@ -205,6 +207,7 @@ impl Cluster {
             tally: Tally::default(),
             held: BTreeSet::new(),
             ends: Vec::new(),
+            health: Health::default(),
             repairs: BTreeSet::new(),
             lives: BTreeMap::new(),
         })
@@ -342,6 +345,7 @@ impl Cluster {
         }
         let Some(node) = self.nodes.get(&id).and_then(SimNode::node) else { return Ok(None) };
         self.invariants.check_node(id, self.world.now(), &node)?;
+        self.check_elections(id)?;
         Ok(Some(id))
     }
 }

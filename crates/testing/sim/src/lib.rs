@@ -12,6 +12,7 @@ pub mod client;
 pub mod clients;
 pub mod cluster;
 pub mod controller_cost;
+mod elections;
 pub mod env;
 pub mod faults;
 pub mod invariants;

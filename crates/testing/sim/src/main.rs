@@ -71,6 +71,7 @@ const SCENARIOS: &[(&str, Scenario, u64, Exercised)] = &[
     ("flush-settings", scenarios::flush_settings::run, 1, |_| true),
     ("zones", scenarios::zones::run, 2, |_| true),
     ("absence", scenarios::absence::run, 1, |_| true),
+    ("slow-copy", scenarios::slow_copy::run, 5, |sum| sum.marks[Mark::LogReplaced as usize] > 0),
     ("deletion", scenarios::deletion::run, 5, |_| true),
     ("slow-truncation", scenarios::races::new_epoch_during_truncation, 0, |_| true),
     ("slow-sync", scenarios::races::truncation_during_sync, 0, |_| true),

@@ -78,6 +78,7 @@ pub const SEARCHES: &[(PlantedFault, Scenario, &str)] = &[
     (PlantedFault::RecreateMissingLogs, scenarios::lost_writes::run, ""),
     (PlantedFault::RefuseStraddlingBatch, scenarios::absence::run, "never in sync again"),
     (PlantedFault::KeepStaleRecords, scenarios::absence::run, "has other keys"),
+    (PlantedFault::DiscardBeforeCopying, scenarios::slow_copy::run, "no avoidable loss"),
     (PlantedFault::TrustUploadedOffset, scenarios::tiered::run, "covered"),
     (PlantedFault::KeepLeaderlessObjects, scenarios::tiered::run, "its topic is deleted"),
     (PlantedFault::ForgetRemoteTimestamps, scenarios::tiered::run, "lookups are exact"),

@@ -336,6 +336,7 @@ impl Partition {
             local_start: log.local_start_offset(),
             log_end: log.end_offset(),
             durable: log.durable_offset(),
+            epochs: log.epochs().to_vec(),
             bytes: log.size_bytes(),
             is_compacted: state.settings.topic.cleanup_compact,
             is_durable_first: state.settings.durable_first(),

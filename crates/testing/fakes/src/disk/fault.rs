@@ -71,6 +71,11 @@ impl Faults {
         self.off = false;
     }
 
+    /// Whether any operation can still fail.
+    pub(super) fn are_pending(&self) -> bool {
+        self.off || self.rules.iter().any(|rule| rule.times > 0)
+    }
+
     /// Whether this operation fails, and how.
     pub(super) fn check(&mut self, operation: Operation, path: &str) -> Option<Failure> {
         if self.off {

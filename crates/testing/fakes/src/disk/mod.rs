@@ -145,6 +145,12 @@ impl MemoryDisk {
         self.state.lock().faults.off
     }
 
+    /// Whether the disk has unlimited size, and no injected fault is pending.
+    pub fn is_faultless(&self) -> bool {
+        let state = self.state.lock();
+        state.capacity == u64::MAX && !state.faults.are_pending()
+    }
+
     /// Returns the number of mutating operations so far.
     pub fn operations(&self) -> u64 {
         self.state.lock().faults.count

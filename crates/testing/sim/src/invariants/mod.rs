@@ -1,8 +1,8 @@
 //! The invariants. Each has its own file, with its statement and its source. Those in the public modules are checked by
 //! the clients, the others after the nodes' steps.
 //!
-//! A step changes only one node, so only that node is checked. Facts that must stay true (votes, leaders, committed
-//! records) are remembered here across node restarts.
+//! A step changes only one node, so only that node is checked, except at an election. Facts that must stay true (votes,
+//! leaders, committed records) are remembered here across node restarts.
 
 pub mod all_or_nothing;
 mod balancing_does_no_harm;
@@ -13,11 +13,13 @@ mod epochs_go_up;
 mod images_agree;
 mod isr_in_replicas;
 mod leader_completeness;
+pub(crate) mod leader_is_elected;
 mod leaders_are_unfenced;
 mod log_matching;
 mod majority_has_it;
 mod marks_go_up;
 pub mod mirror;
+mod no_avoidable_loss;
 mod one_leader_per_epoch;
 pub mod one_owner;
 mod one_partition_leader;
@@ -68,6 +70,8 @@ pub struct Invariants {
     pub balancing: Balancing,
     /// The deleted files that nodes have open.
     pub deleted_files: DeletedFiles,
+    pub(crate) holdings: no_avoidable_loss::Holdings,
+    pub(crate) leaderless: leader_is_elected::Leaderless,
     leaders: one_leader_per_epoch::Leaders,
     votes: votes_are_kept::Votes,
     batches: log_matching::Batches,
@@ -96,6 +100,7 @@ impl Invariants {
         self.last.remove(&node);
         self.deleted_files.forget(node);
         self.replicas.life_ends(node);
+        self.holdings.life_ends(node);
         self.tiered.iter().for_each(|history| history.life_ends(node));
     }
 

@@ -76,7 +76,7 @@ fn rounds(cluster: &mut Cluster) -> Result<()> {
 }
 
 /// Returns the keys that a consumer of this node's replica would end up with.
-fn table_of(node: &Node) -> Result<Table> {
+pub(super) fn table_of(node: &Node) -> Result<Table> {
     let replica = node
         .replicas()
         .into_iter()

@@ -27,6 +27,7 @@ pub mod scale;
 pub mod second_cluster;
 pub mod share;
 pub mod single_node;
+pub mod slow_copy;
 pub mod tiered;
 pub mod topic_client;
 pub mod transactions;

@@ -1,0 +1,93 @@
+//! A partition gets a leader whenever Kafka would elect one from the same metadata (KIP-966), at most five sessions
+//! (`broker.session.timeout.ms`) and [`MARGIN`] later. The time counts only while a controller is active, no node starts
+//! or stops, and neither the network nor a disk has a fault.
+//!
+//! Kafka elects an active broker whose directory is online, and that is in the ISR; or in the ELR, if the ISR is empty;
+//! or the last known leader, if both are empty; or any replica, with `unclean.leader.election.enable`.
+//!
+//! There are two exceptions, in which records are kept instead. The last known leader may wait for the other replicas, so
+//! it counts only when all of their brokers are active. A partition of a recovered quorum waits for its logs to be compared.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use chronik_config::{Layers, Lookup, NoOverrides, TopicConfig};
+use chronik_metadata::cluster::{ClusterState, ConfigResource, Partition, Topic};
+use chronik_types::{NodeId, PartitionIndex, TopicId};
+
+use super::violation::Violation;
+
+/// How many sessions the controller may wait for the replicas to report their logs.
+const SESSIONS: u32 = 5;
+/// The time for the heartbeats with those reports, and for the commit of the election.
+const MARGIN: Duration = Duration::from_secs(5);
+
+/// The active controller of a cluster that is stable.
+pub(crate) struct Controller<'a> {
+    pub(crate) id: NodeId,
+    pub(crate) state: &'a ClusterState,
+    pub(crate) file: &'a BTreeMap<String, String>,
+    pub(crate) session: Duration,
+    /// Since when the cluster has been stable.
+    pub(crate) stable_since: Duration,
+}
+
+/// The partitions without a leader for which Kafka would elect one, and since when that is so.
+#[derive(Default)]
+pub(crate) struct Leaderless(BTreeMap<(TopicId, PartitionIndex), Duration>);
+
+impl Leaderless {
+    pub(crate) fn check(&mut self, controller: &Controller<'_>, now: Duration) -> Result<(), Violation> {
+        let before = std::mem::take(&mut self.0);
+        for (topic, index, partition) in controller.state.leaderless() {
+            let Some(leader) = controller.kafkas_choice(topic, partition) else { continue };
+            let since =
+                before.get(&(topic.id, index)).map_or(now, |since| controller.stable_since.max(*since));
+            self.0.insert((topic.id, index), since);
+            let waited = now.saturating_sub(since);
+            if waited > controller.session * SESSIONS + MARGIN {
+                let what = format!(
+                    "{}-{index}: Kafka would have elected n{leader} {waited:?} ago: {partition:?}",
+                    topic.name
+                );
+                return Err(Violation::new("a leader is elected", what));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Controller<'_> {
+    fn kafkas_choice(&self, topic: &Topic, partition: &Partition) -> Option<NodeId> {
+        let rare = &*partition.rare;
+        if rare.awaits_recovery {
+            return None;
+        }
+        let active = |id: &NodeId| self.state.broker(*id).filter(|broker| broker.is_active());
+        let candidates: &[NodeId] = if self.allows_unclean(topic) {
+            &partition.replicas
+        } else if !partition.isr.is_empty() {
+            &partition.isr
+        } else if !rare.elr.is_empty() {
+            &rare.elr
+        } else if rare.last_known_elr.len() == 1 && partition.replicas.iter().all(|id| active(id).is_some()) {
+            &rare.last_known_elr
+        } else {
+            &[]
+        };
+        candidates.iter().copied().filter(|id| partition.replicas.contains(id)).find(|id| {
+            active(id).is_some_and(|broker| {
+                partition.directory(*id).is_none_or(|it| broker.has_online_directory(it))
+            })
+        })
+    }
+
+    fn allows_unclean(&self, topic: &Topic) -> bool {
+        let overrides =
+            |resource| self.state.config(&resource).map_or::<&dyn Lookup, _>(&NoOverrides, |it| it);
+        let broker = overrides(ConfigResource::broker(self.id));
+        let layers = Layers { broker, cluster: overrides(ConfigResource::all_brokers()), file: self.file };
+        TopicConfig::resolve(overrides(ConfigResource::topic(topic.name.clone())), &layers)
+            .unclean_leader_election
+    }
+}
