@@ -31,6 +31,8 @@ pub enum Work {
     Transactions,
     /// Choosing logs to compact.
     Compaction,
+    /// Noting that the replica of a compacted partition is in sync.
+    InSync,
     /// Writing the summaries of bare logs ([`chronik_log::Log::needs_summary`]).
     Summary,
     /// Uploading segments, and expiring remote ones. Changes mark only the partitions that are or were tiered.

@@ -92,8 +92,20 @@ impl Stamp {
     /// Returns the work that a change from this stamp to `state` calls for.
     fn work_for(&self, state: &State) -> Kinds {
         let after = &Stamp::of(state);
+        let membership = |stamp: &Stamp| {
+            (
+                stamp.partition_epoch,
+                stamp.settings,
+                stamp.generation,
+                stamp.log.map(|(.., segments)| segments > 0),
+            )
+        };
+        let in_sync = only_if(
+            state.settings.topic.cleanup_compact && membership(self) != membership(after),
+            Work::InSync,
+        );
         if (Stamp { partition_epoch: after.partition_epoch, ..*self }) == *after {
-            return only_if(self.partition_epoch != after.partition_epoch, Work::Metrics);
+            return only_if(self.partition_epoch != after.partition_epoch, Work::Metrics) | in_sync;
         }
         let committed = |stamp: &Stamp| {
             (stamp.generation, stamp.entry.map(|entry| (entry.high_watermark, entry.unlisted)))
@@ -104,6 +116,7 @@ impl Stamp {
         };
         let is_tiered = |stamp: &Stamp| stamp.entry.is_some_and(|entry| entry.is_tiered);
         UPKEEP
+            | in_sync
             | state.frequent_work()
             | only_if(is_tiered(self) || is_tiered(after), Work::Tiering)
             | only_if(committed(self) != committed(after), Work::HighWatermark)

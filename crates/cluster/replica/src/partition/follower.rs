@@ -46,6 +46,14 @@ pub struct Fetched {
     pub lag_max: Duration,
 }
 
+impl Fetched {
+    /// Whether compaction has removed committed records from what was fetched.
+    pub(super) fn has_gap(&self) -> bool {
+        let gap = self.records.as_ref().and_then(|records| records.first_gap(self.from));
+        gap.is_some_and(|gap| gap < self.high_watermark)
+    }
+}
+
 /// The result of applying a fetch response on a follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CopyOutcome {
@@ -55,6 +63,8 @@ pub enum CopyOutcome {
     Appended(usize),
     /// Records were appended, but need not be durable before the next fetch.
     Cached,
+    /// The second copy is whole, and is to replace the log ([`Partition::replace_log`]).
+    CopyIsWhole,
 }
 
 /// Why a follower could not apply a fetch response.
@@ -67,10 +77,13 @@ pub enum CopyError {
     /// the leader can cause. The log must restart at that batch's base offset.
     #[error("the log starts inside a batch")]
     InsideBatch,
-    /// The leader has compacted records that this follower never fetched. The follower must discard its log and copy it
-    /// again.
+    /// The leader has compacted records that this follower never fetched, perhaps tombstones. The follower must copy the
+    /// log again ([`Partition::begin_second_copy`]).
     #[error("the leader has compacted records that the follower has missed")]
     Compacted,
+    /// The disk has no room for a second copy of the log.
+    #[error("there is no room for a second copy of the log")]
+    NoRoom,
     /// The append to the log failed.
     #[error(transparent)]
     Append(#[from] AppendError),
@@ -144,7 +157,9 @@ impl Partition {
         if (must_be_durable && state.own_end()? < log.end_offset()) || is_held_up {
             return None;
         }
-        let last_epoch = log.latest_epoch().unwrap_or(LeaderEpoch::NONE);
+        let copy = state.rare.second_copy.as_ref().filter(|copy| !copy.is_whole);
+        let continued = copy.map_or(log, |copy| &copy.log);
+        let last_epoch = continued.latest_epoch().unwrap_or(LeaderEpoch::NONE);
         let start = state.rare.durable_start.unwrap_or(log.start_offset());
         let high_watermark = if following.demand == Demand::None {
             NO_HIGH_WATERMARK
@@ -152,7 +167,7 @@ impl Partition {
             following.leader_high_watermark
         };
         let awaits_epoch_start = state.caught_up_epoch(log) < epoch;
-        Some(Position { end: log.end_offset(), last_epoch, start, high_watermark, awaits_epoch_start })
+        Some(Position { end: continued.end_offset(), last_epoch, start, high_watermark, awaits_epoch_start })
     }
 
     /// Applies a fetch response from the leader of `epoch`.
@@ -163,10 +178,14 @@ impl Partition {
         let mut state = self.state.lock();
         let state = &mut *state;
         state.following(epoch).filter(|_| !state.is_truncating).ok_or(CopyError::Stale)?;
-        state.check_continues(epoch, fetched)?;
+        match &state.rare.second_copy {
+            None => state.check_continues(epoch, fetched, now)?,
+            Some(copy) if copy.is_whole => return Ok(CopyOutcome::CopyIsWhole),
+            Some(_) => self.extend_second_copy(state, epoch, fetched, now)?,
+        }
         let Some(log) = &mut state.log else { return Err(CopyError::Stale) };
         let mut bytes = 0;
-        if let Some(records) = &fetched.records {
+        if let (Some(records), None) = (&fetched.records, &state.rare.second_copy) {
             if let Err(error) = log.append_as_follower(records, now) {
                 // Batches appended before the error stay in the log and must still be synced.
                 let end = log.end_offset();
@@ -205,9 +224,10 @@ impl Partition {
             }
             state.notify_watches(PartitionEvent::Changed);
         }
-        Ok(match bytes {
-            0 => CopyOutcome::Nothing,
-            bytes if state.settings.durable_first() => CopyOutcome::Appended(bytes),
+        Ok(match &state.rare.second_copy {
+            Some(copy) if copy.is_whole => CopyOutcome::CopyIsWhole,
+            _ if fetched.records.is_none() => CopyOutcome::Nothing,
+            None if state.settings.durable_first() => CopyOutcome::Appended(bytes),
             _ => CopyOutcome::Cached,
         })
     }
@@ -233,7 +253,12 @@ impl Partition {
 
 impl State {
     /// Checks that what was fetched continues the log.
-    fn check_continues(&mut self, epoch: LeaderEpoch, fetched: &Fetched) -> Result<(), CopyError> {
+    fn check_continues(
+        &mut self,
+        epoch: LeaderEpoch,
+        fetched: &Fetched,
+        now: Millis,
+    ) -> Result<(), CopyError> {
         let log = self.log.as_ref().filter(|log| log.end_offset() == fetched.from).ok_or(CopyError::Stale)?;
         let is_empty = log.local_start_offset() == fetched.from;
         // Starting over inside a batch sets the start there, which would delete a remote part. A log that diverged
@@ -250,11 +275,10 @@ impl State {
         let Some(records) = &fetched.records else { return Ok(()) };
         let starts_inside = is_at_start && records.first_offset() < fetched.from;
         let retention = Duration::from_millis(self.settings.topic.delete_retention_ms);
-        // The log ends below the high watermark, so this replica is neither in sync nor eligible to lead, and its
-        // records can be discarded.
         let has_missed = fetched.from < fetched.high_watermark
+            && fetched.has_gap()
             && !self.rare.initial_copy.as_ref().is_some_and(|copy| copy.is_consistent(retention))
-            && records.first_gap(fetched.from).is_some_and(|gap| gap < fetched.high_watermark);
+            && !(self.keeps_in_sync_time() && log.was_recently_in_sync(now));
         match (starts_inside, has_missed) {
             (true, _) if !chronik_types::planted!(RefuseStraddlingBatch) => Err(CopyError::InsideBatch),
             (_, true) if !chronik_types::planted!(KeepStaleRecords) => Err(CopyError::Compacted),

@@ -2,18 +2,20 @@
 //!
 //! Compaction removes a tombstone or a transaction marker `delete.retention.ms` after it has removed what they delete
 //! or end. A follower that missed them would keep a deleted key, or commit an aborted record with the producer's next
-//! marker. A gap in what it fetches is the only sign of that, so a follower that finds one discards its log and copies
-//! it again.
+//! marker. A gap in what it fetches is the only sign of that, so a follower that finds one copies the log again
+//! ([`super::second_copy`]), unless it has evidence that it cannot have missed any:
 //!
-//! The exception is the copy that began with an empty log. It is consistent if it is younger than
-//! `delete.retention.ms`, or if it has kept fetching from one leader, whose cleaner keeps what such a follower has yet
-//! to fetch.
+//! - It was in sync, or its log was empty, less than `delete.retention.ms` ago. A file beside the log remembers that.
+//! - It began with an empty log and has kept fetching from one leader, whose cleaner keeps what such a follower has yet
+//!   to fetch.
 
 use std::time::Duration;
 
-use chronik_types::{LeaderEpoch, Offset};
+use chronik_config::Writer;
+use chronik_log::LogError;
+use chronik_types::{LeaderEpoch, Millis, Offset};
 
-use super::{Partition, Role};
+use super::{Partition, Role, State};
 
 /// A follower's copy of a partition, from its empty log until it has reached the high watermark.
 #[derive(Clone, Copy, Debug)]
@@ -43,6 +45,31 @@ impl InitialCopy {
 }
 
 impl Partition {
+    /// Notes beside a compacted log when it was last in sync: at `in_isr_at`, or else when its initial copy began. Returns
+    /// whether there was anything to note. Blocks.
+    ///
+    /// # Errors
+    /// As [`chronik_log::Log::write_in_sync`].
+    pub fn note_in_sync(
+        &self,
+        in_isr_at: Option<Millis>,
+        now: Millis,
+        elapsed: Duration,
+    ) -> Result<bool, LogError> {
+        let state = self.state.lock();
+        let Some(log) = state.log.as_ref().filter(|_| state.keeps_in_sync_time()) else {
+            return Ok(false);
+        };
+        match (in_isr_at, &state.rare.initial_copy) {
+            (Some(at), _) => log.write_in_sync(state.high_watermark, at),
+            (None, Some(copy)) => {
+                let age_ms = elapsed.saturating_sub(copy.began).as_millis() as i64;
+                log.write_in_sync(Offset::ZERO, Millis(now.0 - age_ms))
+            }
+            (None, None) => Ok(false),
+        }
+    }
+
     /// On the leader: the lowest fetch offset among the followers that have fetched within `lag_max`.
     pub fn lowest_fetch_offset(&self, now: Duration, lag_max: Duration) -> Option<Offset> {
         let state = self.state.lock();
@@ -50,5 +77,13 @@ impl Partition {
         let fetching =
             leading.others.iter().filter(|replica| now.saturating_sub(replica.last_fetch) <= lag_max);
         fetching.map(|replica| replica.end).filter(|end| *end >= Offset::ZERO).min()
+    }
+}
+
+impl State {
+    /// Whether the time at which the replica was last in sync shows what it can have missed. It does not in a mirror,
+    /// whose tombstones may arrive with a delete horizon that is about to pass.
+    pub(super) fn keeps_in_sync_time(&self) -> bool {
+        self.settings.topic.cleanup_compact && self.settings.topic.writer != Writer::Mirror
     }
 }

@@ -22,6 +22,7 @@ mod mirror;
 mod nearest;
 mod read;
 mod rounds;
+mod second_copy;
 mod sparse;
 mod stable;
 mod starts;
@@ -57,6 +58,7 @@ pub use isr::Proposal;
 pub use leader::{AppendOutcome, LeaderAssignment};
 pub use nearest::FollowerState;
 pub use read::{Consumer, FollowerFetch, Readable, Reader, ReaderKind};
+pub use second_copy::CopyFolder;
 pub use starts::persist_starts;
 pub use truncate::{PendingTruncation, Saved};
 pub use verification::{AppendOptions, Fence, Sent, Verification, Verified};
@@ -258,6 +260,9 @@ impl Partition {
                 state.rare.durable_start.get_or_insert(before);
                 state.notify_watches(PartitionEvent::Changed);
             }
+        }
+        if let Some(copy) = state.rare.get_mut().and_then(|rare| rare.second_copy.as_mut()) {
+            copy.log.reconfigure(Arc::clone(&settings.log));
         }
         state.settings = settings;
         // If `flush.messages` is no longer 1, records that were waiting for a sync may now be committed.
@@ -466,6 +471,7 @@ impl Partition {
 impl State {
     fn take_log(&mut self) -> Option<Log> {
         let log = self.log.take();
+        self.abandon_second_copy();
         self.role = Role::None;
         self.fail(ErrorCode::NotLeaderOrFollower);
         log
@@ -489,6 +495,7 @@ impl State {
         if epoch > self.leader_epoch {
             chronik_types::mark!(NewEpochDuringSync, self.log.as_ref().is_some_and(Log::is_syncing));
             self.end_truncation(self.leader_epoch);
+            self.abandon_second_copy();
         }
         self.leader_epoch = epoch;
     }

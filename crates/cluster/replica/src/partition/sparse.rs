@@ -8,6 +8,7 @@ use chronik_types::{Emptiable, Offset};
 use smallvec::SmallVec;
 
 use super::InitialCopy;
+use super::second_copy::SecondCopy;
 use super::stable::Unstable;
 use super::verification::Verifications;
 use crate::entries::LogCheckpoint;
@@ -38,6 +39,8 @@ pub(super) struct Rare {
     pub(super) durable_start: Option<Offset>,
     /// Set while a follower fills a log that was empty.
     pub(super) initial_copy: Option<Box<InitialCopy>>,
+    /// Set while a follower copies its leader's log again.
+    pub(super) second_copy: Option<Box<SecondCopy>>,
     /// Completed when the running sync has ended, after which syncs are held.
     pub(super) sync_hold: Option<Arc<Wait>>,
     /// The pending transaction verifications (KIP-890).
@@ -53,6 +56,7 @@ impl Emptiable for Rare {
         last_checkpoint: None,
         durable_start: None,
         initial_copy: None,
+        second_copy: None,
         sync_hold: None,
         verifications: Verifications::NONE,
         deletions: Vec::new(),
@@ -63,6 +67,7 @@ impl Emptiable for Rare {
         self.last_checkpoint.is_none()
             && self.durable_start.is_none()
             && self.initial_copy.is_none()
+            && self.second_copy.is_none()
             && self.sync_hold.is_none()
             && self.verifications.is_unused()
             && self.deletions.is_empty()

@@ -80,6 +80,7 @@ impl Partition {
         assert!(self.is_in(&from.data), "a log has one move at a time");
         let former = log.switch_to(future, &from.log_dir, &to.log_dir, unique)?;
         self.dir.store(Arc::clone(&to.data));
+        state.abandon_second_copy();
         state.dirty_bytes = 0;
         state.synced();
         Ok(Switch::Done(former))

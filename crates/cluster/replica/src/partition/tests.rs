@@ -3,6 +3,7 @@
 mod acknowledge;
 mod joining;
 mod marks;
+mod second_copy;
 mod sequence_gaps;
 mod syncs;
 mod tiered;

@@ -64,7 +64,7 @@ impl Partition {
     ///
     /// Returns false, with nothing done, if the leader epoch or the log's end is another, or the log cannot do that now
     /// ([`chronik_log::Log::can_start_behind`]). A leader does it only while it has no local records, and its high
-    /// watermark follows when the in-sync replicas have done the same.
+    /// watermark follows when the in-sync replicas have done the same. During a second copy, `end` is that of the copy.
     ///
     /// # Errors
     /// `Corrupt` if `remote` is not valid. Others have been reported to the log directory.
@@ -82,6 +82,18 @@ impl Partition {
         self.leave_journal(Offset(i64::MAX));
         let mut state = self.state.lock();
         let state = &mut *state;
+        let mut end = end;
+        if let (Some(old), Some(rare)) = (&state.log, state.rare.get_mut())
+            && let Some(copy) = rare.second_copy.as_mut().filter(|_| state.leader_epoch == epoch)
+        {
+            if remote.end < old.end_offset() {
+                let may = copy.log.end_offset() == end && copy.log.can_start_behind(remote);
+                let done = if may { copy.log.start_behind(remote, now) } else { Ok(()) };
+                return done.map(|()| may).inspect_err(|error| self.dir().failed(error));
+            }
+            // The store has all of the old log, so that one can skip, and needs no second copy.
+            (end, rare.second_copy) = (old.end_offset(), None);
+        }
         let may = state.may_start_behind(epoch, end, remote);
         let Some(log) = state.log.as_mut().filter(|_| may) else { return Ok(false) };
         let dir = self.dir();

@@ -24,7 +24,7 @@ use crate::summaries::{Stamps, Summary};
 
 /// Whether a folder with these names holds no derived files, and nothing that opening would have to tidy.
 pub(crate) fn is_bare_folder<'a>(names: impl Iterator<Item = &'a str>) -> bool {
-    let mut names = names.filter(|name| !super::aside::is_aside(name));
+    let mut names = names.filter(|name| !super::aside::is_aside(name) && *name != super::in_sync::NAME);
     names.next().and_then(Kind::parse) == Some((Kind::Log, Offset::ZERO))
         && names.next() == Some(partition_metadata::NAME)
         && names.next().is_none()

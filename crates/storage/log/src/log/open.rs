@@ -121,7 +121,7 @@ impl Log {
         Ok(Opening { log, recovery, flush })
     }
 
-    fn empty(files: &Arc<Files>, open: &Open) -> Log {
+    pub(super) fn empty(files: &Arc<Files>, open: &Open) -> Log {
         Log {
             files: files.clone(),
             dir: open.dir.as_path().into(),

@@ -3,7 +3,7 @@
 //! A move continues when its partition has been opened in another directory. Any other future log is deleted, with one
 //! exception: Kafka tells the controller of the new directory shortly before it switches, so if the controller names
 //! the future log's directory and the original is gone, the future log is the replica
-//! (`LogManager.recoverAbandonedFutureLogs`).
+//! (`LogManager.recoverAbandonedFutureLogs`). A follower that replaces its log with a second copy relies on that too.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -60,7 +60,7 @@ impl Reconcile {
         }
     }
 
-    /// Makes a future log of Kafka's the current one. Returns whether it did.
+    /// Makes a future log the current one, unless a move of Chronik's has left it. Returns whether it did.
     fn promote(&mut self, found: &FoundFuture) -> bool {
         let dir = &self.dirs[found.log.dir];
         let mut future = FutureLog::found(&dir.log_dir, found.name.clone(), found.path.clone());
@@ -77,7 +77,7 @@ impl Reconcile {
         }
         tracing::info!(
             partition = %found.name, dir = %dir.data.path.display(),
-            "finished a move that Kafka began: the original is gone, and the controller has the new directory"
+            "the future log replaces the original, which is gone: the controller has its directory"
         );
         self.unclaimed.insert(&found.name, Box::new(found.log.clone()));
         true

@@ -16,7 +16,7 @@ use chronik_types::{ErrorCode, Offset};
 use chronik_wire::messages::FetchResponse;
 use chronik_wire::messages::fetch_response::PartitionData;
 
-use super::fetcher::Fetcher;
+use super::fetcher::{Fetcher, Followed};
 use super::skip::Skip;
 use super::{ByKey, Key, Keys, lag_max};
 
@@ -45,6 +45,10 @@ enum FollowUp {
     Skip(Skip),
     /// Restart the log at this offset, with the batches that contain it, if any.
     StartOver(Offset, Option<Verified>),
+    /// Replace the log with its second copy.
+    Replace,
+    /// Wait for room for a second copy, or for more replicas in sync.
+    AwaitRoom,
     BackOff(ErrorCode),
 }
 
@@ -58,6 +62,7 @@ pub(super) struct Round {
     caught_up: Vec<(Arc<Partition>, CaughtUp)>,
     diverged: Vec<(Key, Option<EpochEnd>)>,
     starting_over: Vec<(Key, Offset, Option<Verified>)>,
+    replacing: Keys,
     /// The partitions that go to the catch-up fetcher, or back from it.
     leaving: Keys,
     /// The streamed partitions that have caught up, and are not in the ISR yet.
@@ -123,6 +128,11 @@ impl Fetcher {
                         self.restart(key);
                         round.starting_over.push((key, start, first_batches));
                     }
+                    FollowUp::Replace => {
+                        self.restart(key);
+                        round.replacing.insert(key);
+                    }
+                    FollowUp::AwaitRoom => self.pause_for_room(key),
                     FollowUp::Skip(skip) => self.skip(key, skip),
                     FollowUp::BackOff(code) => self.back_off(key, code),
                 }
@@ -164,7 +174,7 @@ impl Fetcher {
 
     /// Makes a round's appends durable, and then does what has had to wait for that.
     pub(super) async fn finish(&mut self, round: Round) {
-        let Round { syncs, caught_up, diverged, starting_over, mut leaving, joining, .. } = round;
+        let Round { syncs, caught_up, diverged, starting_over, replacing, mut leaving, joining, .. } = round;
         // Their commits wait for this fetcher from its next confirmation on, and so would wait for the others' backlog.
         if !joining.is_empty()
             && self.followed.iter().any(|(_, one)| !one.is_in_sync && one.paused_until.is_none())
@@ -182,6 +192,9 @@ impl Fetcher {
         }
         for (key, start, first_batches) in starting_over {
             self.start_over(key, start, first_batches).await;
+        }
+        for key in replacing {
+            self.replace_log(key).await;
         }
         for (key, end) in diverged {
             match end {
@@ -202,7 +215,7 @@ impl Fetcher {
     async fn write_back(&mut self, key: Key) {
         let Some(one) = self.followed.get(&key) else { return };
         let is_wanted = one.partition.dir().policy().writes_back_catch_up;
-        let job = one.partition.with_log(|log, _| log.begin_write_back());
+        let job = one.partition.begin_write_back();
         if let Some(job) = job.filter(|_| is_wanted) {
             blocking::run_as(&*self.replicas.cluster.env, Urgency::Maintenance, || job.run(Work::CatchUp))
                 .await;
@@ -239,14 +252,21 @@ impl Fetcher {
         }
         chronik_types::mark!(RecordsSentAhead, end > sent.position.end && matches!(records, Ok(Some(_))));
         let skip = |is_needed| Skip { end, leader_start: data.log_start_offset, is_needed };
+        let diverging = &data.diverging_epoch;
+        let is_diverging = data.error_code == ErrorCode::None && diverging.end_offset >= Offset(0);
+        // The answer is about the second copy, and says nothing of the old log.
+        if (is_diverging || data.error_code == ErrorCode::OffsetOutOfRange)
+            && one.partition.abandon_second_copy()
+        {
+            return FollowUp::Restart;
+        }
         match data.error_code {
             ErrorCode::None => {}
             ErrorCode::OffsetOutOfRange => return FollowUp::OutOfRange,
             ErrorCode::OffsetMovedToTieredStorage => return FollowUp::Skip(skip(true)),
             code => return FollowUp::BackOff(code),
         }
-        let diverging = &data.diverging_epoch;
-        if diverging.end_offset >= Offset(0) {
+        if is_diverging {
             let epoch = diverging.epoch;
             return FollowUp::Truncate(EpochEnd { epoch, end_offset: diverging.end_offset });
         }
@@ -298,16 +318,33 @@ impl Fetcher {
             Ok(CopyOutcome::Nothing) => FollowUp::Updated,
             Ok(CopyOutcome::Cached) => FollowUp::Appended(None),
             Ok(CopyOutcome::Appended(_)) => FollowUp::Appended(Some(Arc::clone(&one.partition))),
-            Err(CopyError::Stale) => FollowUp::Restart,
-            Err(CopyError::InsideBatch) => FollowUp::StartOver(fetched.from, fetched.records),
-            Err(CopyError::Compacted) => {
-                tracing::info!(
-                    partition = %one.partition.name, end = %fetched.from, leader = %self.leader(),
-                    "the leader has compacted records that this replica missed, perhaps tombstones: the log is copied again"
+            Ok(CopyOutcome::CopyIsWhole) => FollowUp::Replace,
+            Err(error) => self.follow_up(key, one, fetched, error),
+        }
+    }
+
+    /// Decides what to do about a response that could not be applied.
+    fn follow_up(&self, key: Key, one: &Followed, fetched: Fetched, error: CopyError) -> FollowUp {
+        match error {
+            CopyError::Stale => FollowUp::Restart,
+            CopyError::InsideBatch => FollowUp::StartOver(fetched.from, fetched.records),
+            CopyError::Compacted if chronik_types::planted!(DiscardBeforeCopying) => {
+                FollowUp::StartOver(fetched.log_start, None)
+            }
+            CopyError::Compacted => match self.begin_second_copy(one, &fetched) {
+                Ok(()) => FollowUp::Restart,
+                Err(error) => self.follow_up(key, one, fetched, error),
+            },
+            CopyError::NoRoom if self.is_dispensable(key, &one.partition) => {
+                tracing::warn!(
+                    partition = %one.partition.name, leader = %self.leader(),
+                    "the leader has compacted records that this replica missed, and there is no room for a second \
+                     copy: the log is discarded and copied again"
                 );
                 FollowUp::StartOver(fetched.log_start, None)
             }
-            Err(CopyError::Append(error)) => {
+            CopyError::NoRoom => FollowUp::AwaitRoom,
+            CopyError::Append(error) => {
                 let code = error.code();
                 if code != ErrorCode::KafkaStorageError {
                     tracing::warn!(

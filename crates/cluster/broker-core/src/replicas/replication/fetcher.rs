@@ -39,6 +39,8 @@ use crate::replicas::Replicas;
 const PAUSE_MIN_MS: u64 = 10;
 /// The longest that a throttled partition is paused at a time, since the limit may change.
 const HELD_BACK_MAX: Duration = Duration::from_secs(1);
+/// The pause of a partition that has no room for a second copy. An attempt may copy much before it finds that out.
+const ROOM_RECHECK: Duration = Duration::from_secs(10);
 /// The deadline of a pause that ends on an event rather than after a time.
 const NEVER: Duration = Duration::MAX;
 /// The wait between two attempts to add partitions that send no request, so that other tasks get the thread.
@@ -514,6 +516,12 @@ impl Fetcher {
     pub(super) fn pause_for_rewrite(&mut self, key: Key) {
         self.note_pause(key, Pause::Rewriting);
         self.pause_until(key, NEVER);
+    }
+
+    /// Pauses a partition that has no room for a second copy of its log.
+    pub(super) fn pause_for_room(&mut self, key: Key) {
+        self.note_pause(key, Pause::NoRoom);
+        self.pause_until(key, self.replicas.cluster.env.elapsed() + ROOM_RECHECK);
     }
 
     fn note_pause(&mut self, key: Key, why: Pause) {

@@ -11,6 +11,7 @@
 
 mod additions;
 mod answer;
+mod copy_again;
 mod cut;
 mod directories;
 mod fetcher;
@@ -274,6 +275,7 @@ pub(crate) fn start(replicas: &Arc<Replicas>) {
     });
     replicas.cluster.tasks.spawn(isr::run(Arc::clone(replicas)));
     replicas.cluster.tasks.spawn(stalls::watch(Arc::clone(replicas)));
+    replicas.cluster.tasks.spawn(copy_again::note_in_sync(Arc::clone(replicas)));
     let here = Arc::clone(replicas);
     replicas.cluster.tasks.spawn(async move {
         loop {

@@ -25,6 +25,10 @@ pub(super) enum Pause {
     NotReady,
     #[error("its log is being truncated, or continued behind the remote segments")]
     Rewriting,
+    #[error(
+        "it must copy its log again, and keep the old one while too few replicas are in sync: free disk space for both"
+    )]
+    NoRoom,
 }
 
 /// What a fetcher is waiting for. All times are elapsed times.

@@ -132,7 +132,7 @@ fn a_follower_that_diverged_before_the_leaders_start_takes_the_batch_that_holds_
 }
 
 #[test]
-fn a_follower_that_missed_compacted_records_starts_over() {
+fn a_follower_that_missed_compacted_records_copies_again() {
     const DAY: Duration = Duration::from_hours(24);
     // A follower has offset 0, and gets offset 5 next. Returns whether it refuses that.
     let starts_over = |first_high_watermark, epoch, after| {

@@ -225,6 +225,6 @@ fn is_own(name: &str) -> bool {
 }
 
 /// An error that takes the directory offline whatever its cause, because it leaves unknown which folders it has.
-fn fatal(what: &'static str, path: &Path, error: io::Error) -> LogError {
+pub(super) fn fatal(what: &'static str, path: &Path, error: io::Error) -> LogError {
     LogError::Io { what, path: path.to_owned(), source: Arc::new(error) }
 }
