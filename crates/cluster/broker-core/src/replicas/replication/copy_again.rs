@@ -72,8 +72,9 @@ impl Fetcher {
     /// Replaces the partition's log with its whole second copy.
     pub(super) async fn replace_log(&mut self, key: Key) {
         let Some(one) = self.followed.get(&key) else { return };
-        let (replicas, partition, epoch) =
-            (Arc::clone(&self.replicas), Arc::clone(&one.partition), one.epoch);
+        let replicas = Arc::clone(&self.replicas);
+        let partition = Arc::clone(&one.partition);
+        let epoch = one.epoch;
         let replace = move || {
             let is_replaced =
                 partition.replace_log(epoch).inspect_err(|error| partition.dir().failed(error))?;
