@@ -16,6 +16,8 @@ use crate::world::Life;
 const OBSERVATION_STEPS: u64 = 8;
 /// The faults and the partitions without a leader are looked at once in so many steps.
 const HEALTH_STEPS: u64 = 32;
+/// The default of `broker.session.timeout.ms`.
+const DEFAULT_SESSION: Duration = Duration::from_secs(9);
 
 /// Since when the nodes have run without faults.
 #[derive(Default)]
@@ -100,6 +102,6 @@ impl Cluster {
 
     fn session(&self, id: NodeId) -> Duration {
         let session_ms = self.nodes[&id].file.get("broker.session.timeout.ms").and_then(|it| it.parse().ok());
-        Duration::from_millis(session_ms.expect("every plan sets the session timeout"))
+        session_ms.map_or(DEFAULT_SESSION, Duration::from_millis)
     }
 }

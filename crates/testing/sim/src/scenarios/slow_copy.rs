@@ -199,7 +199,8 @@ impl Run<'_> {
         self.cluster.expect_within(SETTLE_MAX, "another leader", |cluster| successor(cluster).is_some())?;
         self.cluster.run_for(2000 * MS)?;
         let elected = successor(self.cluster).context("the partition keeps its leader")?;
-        let (found, written) = (self.table_on(elected)?, self.model.table());
+        let found = self.table_on(elected)?;
+        let written = self.model.table();
         held.retain(|key, offset| written.get(key) == Some(offset) && found.get(key) != Some(offset));
         ensure!(held.is_empty(), "n{elected} leads without the keys {held:?}");
         Ok(())
