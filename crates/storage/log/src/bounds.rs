@@ -162,11 +162,10 @@ impl LogBounds {
         slots.find((topic, partition)).map_or(CaughtUp::NEVER, |(at, _)| slots.all[at].2)
     }
 
-    /// Records in memory that a log has caught up. [`LogBounds::sync`] makes that durable.
+    /// Records in memory that a log which has bounds has caught up. [`LogBounds::sync`] makes that durable.
     pub fn note_caught_up(&self, topic: TopicId, partition: PartitionIndex, caught_up: CaughtUp) {
         let mut slots = self.slots.lock();
-        let bounds = slots.find((topic, partition)).map(|(_, bounds)| bounds).unwrap_or_default();
-        let at = slots.set((topic, partition), bounds);
+        let Some((at, _)) = slots.find((topic, partition)) else { return };
         slots.all[at].2 = slots.all[at].2.max(caught_up);
         slots.unwritten.insert(at / PAGE);
     }
@@ -536,6 +535,7 @@ mod tests {
         let known = open(&disk);
         let caught_up = CaughtUp { epoch: LeaderEpoch(3), epoch_start: Offset(7) };
         known.note(OTHER.0, OTHER.1, bounds(0, 5));
+        known.note(ONE.0, ONE.1, bounds(0, 7));
         known.note_caught_up(ONE.0, ONE.1, caught_up);
         known.keep(ONE.0, ONE.1, bounds(0, 10)).unwrap();
         disk.crash();

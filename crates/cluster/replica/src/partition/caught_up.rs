@@ -8,7 +8,7 @@
 
 use std::sync::Arc;
 
-use chronik_log::{CaughtUp, Log};
+use chronik_log::{CaughtUp, Log, LogBounds};
 use chronik_metadata::cluster::LogEnd;
 use chronik_types::{LeaderEpoch, Offset};
 
@@ -20,6 +20,7 @@ pub fn persist_epochs(mut logs: Vec<(Arc<Partition>, CaughtUp)>) {
     while let Some(dir) = logs.first().map(|(first, _)| first.dir.load_full()) {
         let here: Vec<_> = logs.extract_if(.., |(partition, _)| partition.is_in(&dir)).collect();
         for (partition, caught_up) in &here {
+            partition.note_bounds_by(&partition.state.lock(), LogBounds::note_in_memory);
             dir.bounds.note_caught_up(partition.topic_id, partition.name.partition, *caught_up);
         }
         if let Err(error) = dir.bounds.sync() {
@@ -27,7 +28,7 @@ pub fn persist_epochs(mut logs: Vec<(Arc<Partition>, CaughtUp)>) {
         }
         for (partition, caught_up) in here {
             let mut state = partition.state.lock();
-            state.caught_up = state.caught_up.max(caught_up);
+            state.recorded_epoch = state.recorded_epoch.max(caught_up.epoch);
             state.advance();
         }
     }
@@ -38,11 +39,10 @@ impl Partition {
     pub fn log_end(&self) -> Option<LogEnd> {
         let state = self.state.lock();
         let log = state.log.as_ref()?;
-        let epoch = if chronik_types::planted!(RankByLastBatch) {
-            last_epoch(log)
-        } else {
-            state.caught_up_epoch(log)
-        };
+        let recorded = self.dir().bounds.caught_up(self.topic_id, self.name.partition);
+        // The log may have been truncated since.
+        let holds = log.end_offset() >= recorded.epoch_start && !chronik_types::planted!(RankByLastBatch);
+        let epoch = if holds { last_epoch(log).max(recorded.epoch) } else { last_epoch(log) };
         Some(LogEnd { epoch, offset: log.end_offset(), start: log.start_offset() })
     }
 
@@ -53,16 +53,15 @@ impl Partition {
 }
 
 impl State {
-    /// See [`LogEnd::epoch`].
-    pub(super) fn caught_up_epoch(&self, log: &Log) -> LeaderEpoch {
-        let has_lost_it = log.end_offset() < self.caught_up.epoch_start;
-        if has_lost_it { last_epoch(log) } else { last_epoch(log).max(self.caught_up.epoch) }
+    /// Whether neither a batch nor a record shows that a follower's log has reached the leader's epoch.
+    pub(super) fn awaits_epoch_start(&self, log: &Log) -> bool {
+        self.recorded_epoch < self.leader_epoch && last_epoch(log) < self.leader_epoch
     }
 
     pub(super) fn unrecorded_epoch(&self) -> Option<CaughtUp> {
         let Role::Leader(leading) = &self.role else { return None };
         let is_needed = leading.epoch_start > Offset::ZERO && !leading.others.is_empty();
-        (self.caught_up.epoch < self.leader_epoch && is_needed)
+        (self.recorded_epoch < self.leader_epoch && is_needed)
             .then_some(CaughtUp { epoch: self.leader_epoch, epoch_start: leading.epoch_start })
     }
 }

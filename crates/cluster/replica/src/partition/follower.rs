@@ -166,7 +166,7 @@ impl Partition {
         } else {
             following.leader_high_watermark
         };
-        let awaits_epoch_start = state.caught_up_epoch(log) < epoch;
+        let awaits_epoch_start = state.awaits_epoch_start(log);
         Some(Position { end: continued.end_offset(), last_epoch, start, high_watermark, awaits_epoch_start })
     }
 

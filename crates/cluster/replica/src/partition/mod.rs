@@ -37,7 +37,7 @@ mod verification;
 use std::sync::Arc;
 
 use arc_swap::{ArcSwap, Guard};
-use chronik_log::{AppendError, Bounds, CaughtUp, Log, LogBounds, LogError};
+use chronik_log::{AppendError, Bounds, Log, LogBounds, LogError};
 use chronik_runtime::metrics::{Metrics, Traffic};
 use chronik_types::{
     ErrorCode, LeaderEpoch, Millis, Offset, PartitionEpoch, PartitionIndex, Sparse, TopicId, TopicPartition,
@@ -97,8 +97,8 @@ struct State {
     leader_epoch: LeaderEpoch,
     partition_epoch: PartitionEpoch,
     high_watermark: Offset,
-    /// As recorded on disk.
-    caught_up: CaughtUp,
+    /// The last leader epoch in which the log is recorded, in this run, to have caught up.
+    recorded_epoch: LeaderEpoch,
     /// Whether a truncation is being prepared. No fetched records are appended until it is done or cancelled.
     is_truncating: bool,
     sync: Sync,
@@ -175,7 +175,7 @@ impl Partition {
             leader_epoch: LeaderEpoch::NONE,
             partition_epoch: PartitionEpoch(-1),
             high_watermark,
-            caught_up: dir.bounds.caught_up(topic_id, name.partition),
+            recorded_epoch: LeaderEpoch::NONE,
             is_truncating: false,
             sync: Sync::Idle,
             is_sync_owed: false,

@@ -1,6 +1,7 @@
 //! Scripts for one partition of three replicas: a leader and its followers, without a network.
 
 mod acknowledge;
+mod caught_up;
 mod joining;
 mod marks;
 mod second_copy;
@@ -210,6 +211,10 @@ fn wanted(epoch: i32, offset: i64, last_epoch: i32) -> PartitionFetch {
 
 /// Fetches as follower `id` at `offset`. Returns whether the follower may join the ISR.
 fn fetch(partition: &Partition, id: i32, epoch: i32, offset: i64, at: u64) -> Result<bool, ErrorCode> {
+    fetch_as(partition, id, &wanted(epoch, offset, -1), at)
+}
+
+fn fetch_as(partition: &Partition, id: i32, wanted: &PartitionFetch, at: u64) -> Result<bool, ErrorCode> {
     let follower = FollowerFetch {
         id: chronik_types::NodeId(id),
         broker_epoch: BrokerEpoch(i64::from(id) * 10),
@@ -226,7 +231,7 @@ fn fetch(partition: &Partition, id: i32, epoch: i32, offset: i64, at: u64) -> Re
         at_least_one: true,
         held_back: false,
     };
-    partition.read(&wanted(epoch, offset, -1), reader).map(|readable| readable.may_expand)
+    partition.read(wanted, reader).map(|readable| readable.may_expand)
 }
 
 fn mark(partition: &Partition) -> i64 {

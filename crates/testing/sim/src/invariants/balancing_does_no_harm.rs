@@ -18,7 +18,7 @@ use chronik_metadata::records::{Change, PartitionChangeRecord, Record};
 use chronik_sim_operator::Balanced;
 use chronik_types::{Millis, NodeId};
 
-use super::violation::Violation;
+use super::Violation;
 
 /// When a record was committed, and when it was decided by the controller's clock. Commits may lag and clocks may jump,
 /// so the time between two records is the longer of the two differences.

@@ -11,7 +11,7 @@ use chronik_quorum::MetadataBatch;
 use chronik_records::batch::{BatchIter, Records};
 use chronik_types::{LeaderEpoch, Millis, NodeId, Offset};
 
-use super::violation::Violation;
+use super::Violation;
 
 /// The committed metadata log of the cluster.
 #[derive(Default)]

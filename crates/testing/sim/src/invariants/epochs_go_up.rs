@@ -8,7 +8,7 @@ use chronik_metadata::image::MetadataImage;
 use chronik_raft::{Inspection, ReplicaKey};
 use chronik_types::{LeaderEpoch, PartitionEpoch, PartitionIndex, TopicId};
 
-use super::violation::Violation;
+use super::Violation;
 
 /// The highest epochs seen.
 #[derive(Default)]

@@ -7,7 +7,7 @@ use std::time::Duration;
 use chronik_metadata::image::MetadataImage;
 use chronik_types::{NodeId, Offset};
 
-use super::violation::Violation;
+use super::Violation;
 
 /// How many images are kept to compare others with.
 const KEPT_MAX: usize = 2_000;

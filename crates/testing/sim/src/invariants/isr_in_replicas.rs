@@ -7,7 +7,7 @@ use chronik_metadata::cluster::Partition;
 use chronik_metadata::image::MetadataImage;
 use chronik_types::NodeId;
 
-use super::violation::Violation;
+use super::Violation;
 
 pub(super) fn check(image: &Arc<MetadataImage>) -> Result<(), Violation> {
     for topic in image.state.topics() {

@@ -15,7 +15,7 @@ use chronik_config::{Layers, Lookup, NoOverrides, TopicConfig};
 use chronik_metadata::cluster::{ClusterState, ConfigResource, Partition, Topic};
 use chronik_types::{NodeId, PartitionIndex, TopicId};
 
-use super::violation::Violation;
+use super::Violation;
 
 /// How many sessions the controller may wait for the replicas to report their logs.
 const SESSIONS: u32 = 5;

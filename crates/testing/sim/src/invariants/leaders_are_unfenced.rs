@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use chronik_metadata::image::MetadataImage;
 
-use super::violation::Violation;
+use super::Violation;
 
 pub(super) fn check(image: &Arc<MetadataImage>) -> Result<(), Violation> {
     for topic in image.state.topics() {

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use chronik_quorum::MetadataBatch;
 use chronik_types::{LeaderEpoch, NodeId, Offset};
 
-use super::violation::Violation;
+use super::Violation;
 
 /// Bytes of a batch's header that hold its checksum (CRC-32C).
 const CHECKSUM: std::ops::Range<usize> = 17..21;

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use chronik_raft::{EpochStart, Inspection, Role};
 use chronik_types::{LeaderEpoch, NodeId, Offset};
 
-use super::violation::Violation;
+use super::Violation;
 
 /// What each node's disk was last seen to hold.
 #[derive(Default)]

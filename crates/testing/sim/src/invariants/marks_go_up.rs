@@ -4,7 +4,7 @@
 use chronik_raft::Inspection;
 use chronik_types::NodeId;
 
-use super::violation::Violation;
+use super::Violation;
 
 pub(super) fn check(node: NodeId, before: Option<&Inspection>, seen: &Inspection) -> Result<(), Violation> {
     let Some(mark) = seen.high_watermark else { return Ok(()) };

@@ -4,11 +4,8 @@
 //! A step changes only one node, so only that node is checked, except at an election. Facts that must stay true (votes,
 //! leaders, committed records) are remembered here across node restarts.
 
-pub mod all_or_nothing;
 mod balancing_does_no_harm;
-pub mod commits_stay;
 mod committed_prefix;
-pub mod copied_once;
 mod epochs_go_up;
 mod images_agree;
 mod isr_in_replicas;
@@ -21,15 +18,12 @@ mod marks_go_up;
 pub mod mirror;
 mod no_avoidable_loss;
 mod one_leader_per_epoch;
-pub mod one_owner;
 mod one_partition_leader;
 mod one_time_per_batch;
 mod only_the_leader_proposes;
 mod replicas_agree;
-pub mod share;
 mod space_is_freed;
 pub mod tiered;
-mod violation;
 mod votes_are_kept;
 
 use std::collections::BTreeMap;
@@ -44,9 +38,9 @@ use chronik_types::{NodeId, Offset};
 
 pub use balancing_does_no_harm::Balancing;
 use balancing_does_no_harm::Moment;
+pub use chronik_sim_histories::{Violation, all_or_nothing, commits_stay, copied_once, one_owner, share};
 pub use committed_prefix::{Committed, CommittedChange};
 pub use space_is_freed::DeletedFiles;
-pub use violation::Violation;
 
 /// Partition replicas are checked only once in this many steps.
 const REPLICAS_EVERY: u64 = 8;

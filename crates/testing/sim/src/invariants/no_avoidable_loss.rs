@@ -15,7 +15,7 @@ use chronik_metadata::image::MetadataImage;
 use chronik_replica::view::ReplicaView;
 use chronik_types::{LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId};
 
-use super::violation::Violation;
+use super::Violation;
 
 /// The committed records of all partitions, and what their replicas hold.
 #[derive(Default)]

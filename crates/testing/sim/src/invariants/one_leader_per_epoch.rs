@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use chronik_raft::{Inspection, Role};
 use chronik_types::{LeaderEpoch, NodeId};
 
-use super::violation::Violation;
+use super::Violation;
 
 /// The leader of each epoch.
 #[derive(Default)]

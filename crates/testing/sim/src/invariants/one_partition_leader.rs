@@ -6,7 +6,7 @@ use std::sync::Arc;
 use chronik_metadata::image::MetadataImage;
 use chronik_types::{LeaderEpoch, NodeId, PartitionIndex, TopicId};
 
-use super::violation::Violation;
+use super::Violation;
 
 /// The leader of each partition in its latest epoch; earlier ones do not come back.
 #[derive(Default)]

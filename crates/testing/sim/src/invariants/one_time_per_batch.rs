@@ -5,7 +5,7 @@ use chronik_quorum::MetadataBatch;
 use chronik_records::batch::Header;
 use chronik_types::NodeId;
 
-use super::violation::Violation;
+use super::Violation;
 
 pub(super) fn check(node: NodeId, batches: &[MetadataBatch]) -> Result<(), Violation> {
     for batch in batches {

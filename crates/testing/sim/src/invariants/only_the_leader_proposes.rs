@@ -3,7 +3,7 @@
 use chronik_raft::Inspection;
 use chronik_types::NodeId;
 
-use super::violation::Violation;
+use super::Violation;
 
 pub(super) fn check(node: NodeId, seen: &Inspection) -> Result<(), Violation> {
     if seen.refused_proposals == 0 {

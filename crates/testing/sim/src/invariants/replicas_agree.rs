@@ -16,7 +16,7 @@ use chronik_records::batch::BatchIter;
 use chronik_replica::view::ReplicaView;
 use chronik_types::{LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId};
 
-use super::violation::Violation;
+use super::Violation;
 
 const INVARIANT: &str = "replicas_agree";
 /// The bytes read for comparison at a time.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use chronik_types::NodeId;
 
-use super::violation::Violation;
+use super::Violation;
 use crate::node::SimNode;
 
 /// How long a deleted file may stay open.

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use chronik_raft::{Inspection, ReplicaKey};
 use chronik_types::LeaderEpoch;
 
-use super::violation::Violation;
+use super::Violation;
 
 /// The vote of each replica in each epoch.
 #[derive(Default)]

@@ -31,7 +31,7 @@ use self::catalog::Catalog;
 use self::log::Log;
 pub use self::lookups_are_exact::MAX_TIMESTAMP;
 pub use self::reads_are_exact::Fetch;
-use super::violation::Violation;
+use super::Violation;
 use crate::cases::cases;
 use crate::journal;
 use crate::store::SimStore;

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use super::history::{Delivery, History};
-use crate::invariants::Violation;
+use crate::Violation;
 
 /// Brokers count locks in whole milliseconds.
 const ROUNDING: Duration = Duration::from_millis(1);

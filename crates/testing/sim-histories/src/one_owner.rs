@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::violation::Violation;
+use crate::Violation;
 
 /// The session and rebalance timeouts of a consumer protocol member.
 #[derive(Clone, Copy, Debug)]

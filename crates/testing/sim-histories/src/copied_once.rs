@@ -4,7 +4,7 @@
 //! without its records would leave a gap, and records committed without their offset would be duplicated.
 
 use super::all_or_nothing::Record;
-use super::violation::Violation;
+use crate::Violation;
 
 /// Compares the committed records of two partitions.
 pub fn check(original: &[Record], copy: &[Record]) -> Result<(), Violation> {

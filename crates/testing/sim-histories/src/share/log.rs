@@ -6,7 +6,7 @@ use std::time::Duration;
 use chronik_records::batch::{BatchError, BatchIter, ControlType, Records, decompress};
 use chronik_types::Millis;
 
-use crate::world::EPOCH_MS;
+use chronik_sim_world::world::EPOCH_MS;
 
 /// A record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::*;
-use crate::network::Lifetime;
+use chronik_sim_world::network::Lifetime;
 
 const RULES: Rules = Rules {
     lock: Duration::from_secs(10),

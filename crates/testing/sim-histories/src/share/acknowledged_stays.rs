@@ -5,7 +5,7 @@
 //! may still deliver from memory, as in Kafka.
 
 use super::history::{Acknowledgement, Delivery, History, Verdict};
-use crate::invariants::Violation;
+use crate::Violation;
 
 pub(super) fn check(history: &History) -> Result<(), Violation> {
     for (&position, trail) in &history.trails {

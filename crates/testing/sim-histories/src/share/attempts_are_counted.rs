@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::history::{History, LostFetch, Position};
 use super::log::Log;
-use crate::invariants::Violation;
+use crate::Violation;
 
 const INVARIANT: &str = "attempts are counted";
 

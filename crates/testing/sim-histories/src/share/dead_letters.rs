@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use super::history::{History, Position, Verdict};
 use super::log::{Content, Log};
 use super::never_finished_unseen::may_be_exhausted;
-use crate::invariants::Violation;
+use crate::Violation;
 
 const INVARIANT: &str = "dead letters";
 

@@ -13,7 +13,7 @@ mod never_finished_unseen;
 mod one_holder;
 mod same_bytes;
 
-use super::violation::Violation;
+use crate::Violation;
 pub use dead_letters::DeadLetter;
 pub use history::{Acknowledgement, Delivery, Exchange, History, LostFetch, Position, Rules, Trail, Verdict};
 pub use log::{Content, Entry, Log, entries};

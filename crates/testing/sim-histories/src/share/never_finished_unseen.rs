@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::attempts_are_counted;
 use super::history::{History, Position, Verdict};
 use super::log::Log;
-use crate::invariants::Violation;
+use crate::Violation;
 
 pub(super) fn check(history: &History, logs: &[Log]) -> Result<(), Violation> {
     for position in history.owed(logs) {

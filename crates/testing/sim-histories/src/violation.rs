@@ -11,7 +11,7 @@ pub struct Violation {
 }
 
 impl Violation {
-    pub(super) fn new(invariant: &'static str, what: String) -> Violation {
+    pub fn new(invariant: &'static str, what: String) -> Violation {
         Violation { invariant, what }
     }
 }

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::log::{Content, Log};
-use crate::invariants::Violation;
-use crate::network::Lifetime;
+use crate::Violation;
+use chronik_sim_world::network::Lifetime;
 
 /// How long a group coordinator asks for the end offsets at which a group with `latest` starts.
 const LOOKUP_MAX: Duration = Duration::from_secs(5);

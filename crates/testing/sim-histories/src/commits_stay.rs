@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use super::violation::Violation;
+use crate::Violation;
 
 /// A generation and a static member's incarnation number (0 for dynamic members).
 pub type Term = (i32, u64);

@@ -5,7 +5,7 @@
 
 use super::history::History;
 use super::log::Log;
-use crate::invariants::Violation;
+use crate::Violation;
 
 const INVARIANT: &str = "same bytes";
 
