@@ -150,6 +150,15 @@ def operator():
 
 
 @functools.cache
+def elections():
+    """Returns CHRONIK_ELECTIONS_BIN, or builds the model checker of elections in the dev profile."""
+    if os.environ.get("CHRONIK_ELECTIONS_BIN"):
+        return pathlib.Path(os.environ["CHRONIK_ELECTIONS_BIN"]).resolve()
+    subprocess.run(["cargo", "build", "--quiet", "--package", "chronik-elections"], cwd=ROOT, check=True)
+    return pathlib.Path(_cargo_metadata(ROOT, "--no-deps")["target_directory"]) / "debug/chronik-elections"
+
+
+@functools.cache
 def example(package, name):
     """Builds an example program of a crate in the dev profile. `cargo test` has usually built it already."""
     subprocess.run(["cargo", "build", "--quiet", "--package", package, "--example", name], cwd=ROOT, check=True)

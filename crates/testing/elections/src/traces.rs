@@ -111,7 +111,8 @@ fn settle(model: &mut Model, state: State, action: Step) -> State {
             Step::Heartbeat(id) => !state.is_kafka || state.opening.has(*id),
             _ => true,
         });
-        // A broker assigns its replicas to directories before it asks to be unfenced.
+        // Chronik assigns its replicas to directories before it asks to be unfenced. In Kafka the two race, and the
+        // suite arranges this order.
         steps.sort_by_key(|step| !matches!(step, Step::CreateLog(_)));
         let mut next =
             steps.into_iter().map(|step| model.next(state, step).expect("the search finds no violation"));

@@ -109,8 +109,14 @@ impl Reconcile {
             // A replica that counts as complete must first be reported as lost, or it could be elected while it is empty.
             return registered.isr.contains(&self.node) || !registered.is_complete(self.node);
         }
-        let has_other_copy =
-            registered.replicas.iter().any(|id| *id != self.node && registered.was_in_sync(*id));
+        let has_disk = |id| {
+            let broker = self.image.as_ref().and_then(|image| image.state.broker(id));
+            broker.zip(registered.directory(id)).is_some_and(|(broker, at)| broker.has_online_directory(at))
+        };
+        let has_other_copy = registered
+            .replicas
+            .iter()
+            .any(|id| *id != self.node && registered.was_in_sync(*id) && has_disk(*id));
         if !has_other_copy && self.reported.insert(missing) {
             let directory_id = uuid_to_text(missing);
             tracing::error!(
