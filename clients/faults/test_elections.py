@@ -134,7 +134,7 @@ class Run:
         if disk == "OldCopy":
             (node.directory / "copy").rename(node.data)
         if disk == "Empty":
-            node.expected_errors.append("a log directory is missing, and no other broker has all records")
+            node.expected_errors.append("a log directory is missing")
         node.start()
         self.running.add(id_)
         if disk == "Empty" and options.kind == "kafka":

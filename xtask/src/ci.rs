@@ -43,6 +43,7 @@ fn ci_steps(xtask: &Path) -> Vec<Step> {
         suites("helm", "clients/run quick helm"),
         suites("clients", "clients/run quick"),
         Step::new("elections", "cargo elections"),
+        Step::new("elections", "cargo elections --replicas 2 --faults 4 --kinds kills,losses,copies,pauses"),
         Step::new("seeds", "cargo sim --quick"),
         Step::new("scenarios", "cargo sim --seeds 1 --from 500"),
         Step::new("planted", "cargo sim --find-planted --skip-slow"),

@@ -12,6 +12,14 @@ use crate::step::{Selection, Step, run_all};
 
 /// `cargo sim` in a build that is several times as fast. A seed takes the same course in both.
 const SIMULATOR: &str = "cargo run --profile simulation --package chronik-sim --";
+/// The runs of the model checker that are too long for CI (docs/design/elections.md).
+const ELECTION_BOUNDS: [&str; 5] = [
+    "--without-rules",
+    "--replicas 2 --faults 4 --kinds kills,losses,controllers,operator",
+    "--replicas 2 --faults 3 --kinds kills,stops,losses,controllers,operator,recoveries",
+    "--scenarios 2,6,10,18,34 --faults 4 --writes 2 --kinds kills,pauses,copies",
+    "--scenarios 2,3,6,10,18 --faults 3 --kinds kills,losses,moves",
+];
 /// The fuzz targets get one part in so many of the time.
 const FUZZ_SHARE: usize = 5;
 
@@ -60,7 +68,7 @@ pub fn run(options: &Options) -> Result<()> {
         }));
         steps.push(Step::new("seeds", &format!("{SIMULATOR} --seeds 30 --from 500")));
         steps.push(Step::new("planted", &format!("{SIMULATOR} --find-planted")));
-        for bounds in ["--without-rules", "--faults 3", "--writes 2"] {
+        for bounds in ELECTION_BOUNDS {
             steps.push(Step::new("elections", &format!("cargo elections {bounds}")));
         }
         steps.extend(properties());

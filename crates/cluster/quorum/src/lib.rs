@@ -128,6 +128,8 @@ struct State {
     /// The first of `actions` is being written to `quorum-state`.
     is_persisting: bool,
     leader_silence: Option<LeaderSilence>,
+    /// `chronik.failure.timeout.ms`, once a tick has named it. There are no ticks if it is 0.
+    failure_timeout: Option<Duration>,
     listeners: ListenerWatches,
     timer: Timer,
     /// Inbound requests that raft has not answered yet.
@@ -197,6 +199,7 @@ impl Quorum {
             persisted,
             is_persisting: false,
             leader_silence: None,
+            failure_timeout: None,
             listeners: ListenerWatches::default(),
             timer: Timer::default(),
             inbound: BTreeMap::new(),

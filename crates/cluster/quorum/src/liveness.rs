@@ -17,6 +17,8 @@ use super::{Answer, Quorum, State};
 
 /// For how long the closing of a listener counts as a sign of death. An election of the quorum fits into this time.
 const CLOSED_MAX: Duration = Duration::from_secs(3);
+/// A living Chronik broker finds a new controller within this time, however short the failure timeout is.
+const FIRST_HEARTBEAT_MAX: Duration = Duration::from_millis(1500);
 /// How long a controller that is no broker gives a broker to connect again. A firewall may forbid its own connections,
 /// so that a reset looks like the end of the process.
 const RECONNECT_MAX: Duration = Duration::from_millis(50);
@@ -94,8 +96,11 @@ impl Quorum {
         // The last step of an unfinished command leads here again.
         let Some(controlling) = state.controlling.as_mut().filter(|it| !it.leader.is_busy()) else { return };
         let ActiveController { sessions, leader, .. } = controlling;
+        let first_heartbeat_ms =
+            state.failure_timeout.map_or(i64::MAX, |it| it.max(FIRST_HEARTBEAT_MAX).as_millis() as i64);
         let was_calling = sessions.is_calling_roll();
-        let brokers = sessions.to_fence(leader.machine().state(), state.raft.key().id, now);
+        let brokers =
+            sessions.to_fence(leader.machine().state(), state.raft.key().id, first_heartbeat_ms, now);
         if sessions.is_calling_roll() && !was_calling {
             self.step(state, Event::RollCall);
         }

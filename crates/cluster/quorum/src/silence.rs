@@ -62,6 +62,7 @@ impl Quorum {
     /// [`tick_interval`].
     pub fn check_silence(&self, step: Duration, failure_timeout: Duration) {
         let mut state = self.lock();
+        state.failure_timeout = Some(failure_timeout);
         if state.controlling.is_some() {
             Self::check_former_leader(&mut state, failure_timeout);
             self.check_brokers(&mut state, step);

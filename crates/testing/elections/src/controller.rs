@@ -38,6 +38,14 @@ pub enum Stop {
     /// It was killed, and may have lost records.
     Crashed,
     DiskReplaced,
+    /// It has stopped cleanly, but lacks the directory with the log.
+    DirectoryMissing,
+}
+
+impl Stop {
+    pub fn lacks_directory(self) -> bool {
+        matches!(self, Stop::DiskReplaced | Stop::DirectoryMissing)
+    }
 }
 
 /// What the active controller has in its memory about a partition without a leader.
@@ -47,6 +55,8 @@ pub struct Reports {
     pub reported: Set,
     /// Their logs, by id.
     pub logs: [Rank; 4],
+    /// See [`crate::model::State::were_in_isr`].
+    pub were_in_isr: Set,
     /// The brokers that were heard within the last session timeout.
     pub running: Set,
     /// 0 at the first report, 1 a session timeout later, and 2 after five of them.
@@ -162,7 +172,7 @@ impl Controller {
         sessions.lost(node(lost), BROKER_EPOCH);
         let mut seconds = (0..).map(|second| Millis(second * 1000));
         let fenced = seconds.find_map(|now| {
-            let fenced = sessions.to_fence(state, NodeId::NONE, now);
+            let fenced = sessions.to_fence(state, NodeId::NONE, 1500, now);
             for id in (self.metadata(version).active - silent).iter() {
                 sessions.heard(node(id), BROKER_EPOCH, Offset(1), now);
             }
@@ -230,7 +240,12 @@ impl Controller {
                 start: Offset::ZERO,
             };
             let end = Some(end).filter(|_| !now.without_directory.has(id));
-            let report = LogReport { partition: (TOPIC_ID, INDEX), leader_epoch: LEADER_EPOCH, end };
+            let report = LogReport {
+                partition: (TOPIC_ID, INDEX),
+                leader_epoch: LEADER_EPOCH,
+                end,
+                was_in_isr: reports.were_in_isr.has(id),
+            };
             let report = Some(report).filter(|_| !self.scenario.kafka_brokers.has(id));
             machine.note_heard(node(id), Millis(0), report.as_slice());
         }
@@ -249,8 +264,8 @@ impl Controller {
             endpoints: Vec::new(),
             features: self.features(id),
             rack: None,
-            log_dirs: vec![directory(id, stop == Stop::DiskReplaced || now.without_directory.has(id))],
-            previous_epoch: epoch_if(Stop::Clean),
+            log_dirs: vec![directory(id, stop.lacks_directory() || now.without_directory.has(id))],
+            previous_epoch: epoch_if(Stop::Clean).max(epoch_if(Stop::DirectoryMissing)),
             killed_epoch: epoch_if(Stop::Killed),
             session_is_valid: false,
         }

@@ -75,9 +75,10 @@ impl Kafka {
                 self.remove(now, id, false)
             }
             Request::Register(id, stop) => {
-                let is_lossy = stop != Stop::Clean || !now.registered.has(id);
+                let is_lossy =
+                    !matches!(stop, Stop::Clean | Stop::DirectoryMissing) || !now.registered.has(id);
                 now.registered = now.registered | Set::of(id);
-                if stop == Stop::DiskReplaced {
+                if stop.lacks_directory() {
                     now.without_directory = now.without_directory | (Set::of(id) & now.replicas.set());
                 }
                 self.remove(now, id, is_lossy)

@@ -70,6 +70,8 @@ pub struct State {
     pub opening: Set,
     /// The brokers that have none after a clean stop.
     pub stopped: Set,
+    /// The brokers whose present process has been in the ISR of a leader.
+    pub were_in_isr: Set,
     /// See [`Reports`].
     pub reported: Set,
     pub waited: u8,
@@ -92,7 +94,10 @@ pub enum Disk {
     LostTail,
     /// A copy that was made while the broker ran. It shows no loss.
     OldCopy,
+    /// It is replaced, or not mounted. The log is lost only when the broker creates another.
     Empty,
+    /// Likewise, but another directory shows that the broker has stopped cleanly.
+    OneOfTwoEmpty,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -234,6 +239,7 @@ impl Model {
             let has_tail = !state.stopped.has(id) && !state.logs[id as usize].records.is_empty();
             steps.extend(has_tail.then_some(Step::Start(id, Disk::LostTail)));
             steps.push(Step::Start(id, Disk::Empty));
+            steps.extend(state.stopped.has(id).then_some(Step::Start(id, Disk::OneOfTwoEmpty)));
             steps.extend(now.registered.has(id).then_some(Step::Unregister(id)));
         }
         if state.copied.is_none() {
@@ -322,6 +328,8 @@ impl Model {
             Step::Start(id, disk) => self.start(&mut state, id, disk)?,
             Step::CopyDisk(id) => (state.copied, state.logs[0]) = (Some(id), state.logs[id as usize]),
             Step::CreateLog(id) => {
+                state.logs[id as usize] = Log::default();
+                state.history.lose(id);
                 state.reported = state.reported - Set::of(id);
                 self.ask(&mut state, Request::AssignDirectory(id))?;
             }
@@ -345,6 +353,10 @@ impl Model {
         }
         let after = self.metadata(&state);
         self.commit(&mut state, after);
+        if after.leader.is_some() {
+            state.were_in_isr = state.were_in_isr | (after.isr & state.serving());
+        }
+        state.were_in_isr = state.were_in_isr & after.replicas.set();
         state.history.observe(self.scenario, step, after, state.serving(), state.is_kafka);
         renumber_epochs(&mut state);
         Ok(state)
@@ -385,17 +397,19 @@ impl Model {
             Disk::Unproven => (before, Stop::Crashed),
             Disk::LostTail => (Log { records: shorter, epoch: last_epoch(state, shorter) }, Stop::Crashed),
             Disk::OldCopy => (std::mem::take(&mut state.logs[0]), Stop::Killed),
-            Disk::Empty => (Log::default(), Stop::DiskReplaced),
+            Disk::Empty => (before, Stop::DiskReplaced),
+            Disk::OneOfTwoEmpty => (before, Stop::DirectoryMissing),
         };
         let stop =
             if stop == Stop::Killed && self.scenario.kafka_brokers.has(id) { Stop::Crashed } else { stop };
         state.copied = state.copied.filter(|_| disk != Disk::OldCopy);
-        if !matches!(disk, Disk::Intact | Disk::Unproven) {
+        if matches!(disk, Disk::LostTail | Disk::OldCopy) {
             state.history.lose(id);
         }
         state.history.restart(id, stop);
         state.logs[id as usize] = log;
         state.waited = state.waited.min(1);
+        state.were_in_isr = state.were_in_isr - Set::of(id);
         let own = Set::of(id);
         (state.running, state.opening) = (state.running | own, state.opening | own);
         (state.stopped, state.reported) = (state.stopped - own, state.reported - own);
@@ -453,6 +467,7 @@ impl Model {
 }
 
 fn end(state: &mut State, brokers: Set, is_clean: bool) {
+    state.were_in_isr = state.were_in_isr - (brokers - state.reported);
     state.running = state.running - brokers;
     state.opening = state.opening - brokers;
     if is_clean {
@@ -471,7 +486,13 @@ fn reports(state: &State) -> Reports {
             if chronik_types::planted!(RankByLastBatch) { last_epoch(state, log.records) } else { log.epoch };
         logs[id as usize] = Rank { epoch, ..log.rank() };
     }
-    Reports { reported: state.reported, logs, running: state.running, waited: state.waited }
+    Reports {
+        reported: state.reported,
+        logs,
+        were_in_isr: state.were_in_isr & state.reported,
+        running: state.running,
+        waited: state.waited,
+    }
 }
 
 fn last_epoch(state: &State, records: Set) -> u8 {

@@ -25,7 +25,7 @@ pub enum Violation {
     /// The partition stays without a leader, and Kafka would have elected one.
     NoLeader,
     /// The partition stays without a leader, although two, and `min.insync.replicas`, of the replicas that failed
-    /// together are back with disks that show no loss.
+    /// together are back with disks that show no loss, or one that has only paused.
     SurvivorsWait,
 }
 
@@ -37,6 +37,8 @@ pub struct History {
     min_isr: [u8; WRITES_MAX as usize],
     /// The brokers whose disks have lost something.
     lost: Set,
+    /// The brokers that have registered as cleanly stopped without their log. Kafka takes them at their word.
+    misleading: Set,
     /// The last ISR that could commit, and all that have been in the ISR since.
     complete: Set,
     /// Those members of the last ISR under a running leader that have shown no loss since.
@@ -76,6 +78,9 @@ impl History {
     }
 
     pub fn restart(&mut self, id: Id, stop: Stop) {
+        if stop == Stop::DirectoryMissing {
+            self.misleading = self.misleading | Set::of(id);
+        }
         if !matches!(stop, Stop::Clean | Stop::Killed) {
             self.survivors = self.survivors - Set::of(id);
         }
@@ -124,9 +129,6 @@ impl History {
             self.survivors = self.survivors & if now.can_commit() { now.isr } else { now.replicas.set() };
         }
         // States that differ only in what no property of the scenario reads are the same.
-        if !scenario.has_elr {
-            self.survivors = Set::EMPTY;
-        }
         if !scenario.has_elr || scenario.is_unclean {
             self.min_isr = Default::default();
         }
@@ -140,7 +142,7 @@ pub fn check_election(scenario: Scenario, state: &State, election: &Election) ->
     let history = &state.history;
     let log = |id: Id| state.logs[id as usize];
     let dropped = history.acknowledged - log(leader).records;
-    let holds_dropped = |id: Id| !(log(id).records & dropped).is_empty();
+    let holds_dropped = |id: Id| !(log(id).records & dropped).is_empty() && !after.without_directory.has(id);
     let fails_if = |condition: bool, violation| if condition { Err(violation) } else { Ok(()) };
     if dropped.is_empty() {
         return Ok(());
@@ -148,12 +150,14 @@ pub fn check_election(scenario: Scenario, state: &State, election: &Election) ->
     if state.is_kafka {
         let is_clean = (before.isr | before.elr).has(leader);
         let is_guess = before.last_known.has(leader) && before.elr.is_empty();
-        let is_safe = (is_clean && scenario.has_elr) || ((is_clean || is_guess) && !history.lost.has(leader));
+        let is_safe = (is_clean && scenario.has_elr && !history.misleading.has(leader))
+            || ((is_clean || is_guess) && !history.lost.has(leader));
         return fails_if(is_safe, Violation::LossOnTheWayBack);
     }
 
-    // Without ELR, Kafka's controller notes nowhere that a broker has restarted uncleanly.
-    if history.has_kafka_ruled && !scenario.has_elr && matches!(election.request, Request::Unfence(_)) {
+    // Kafka's controller does not note that a broker has replaced its log, nor without ELR that it has restarted uncleanly.
+    let is_unnoted = !scenario.has_elr || history.misleading.has(leader);
+    if history.has_kafka_ruled && is_unnoted && (before.isr | before.elr).has(leader) {
         return Ok(());
     }
     // A broker that is opening its logs is waited for, if it is known to have been in sync.
@@ -213,14 +217,19 @@ pub fn check_waiting(model: &mut Model, state: &State) -> Result<(), Violation> 
     }
     let Scenario { has_elr, is_unclean, kafka_brokers, .. } = model.scenario;
     let (now, history) = (model.metadata(state), &state.history);
-    let reporting = now.active - kafka_brokers;
+    let reporting = now.active - kafka_brokers - now.without_directory;
     // Each disk that answers could be the one that has lost records, so keeping them comes first.
     let needed = now.min_in_sync().min(history.complete.len());
     let is_conflict = has_elr && !is_unclean && needed > 1 && (history.complete & reporting).len() < needed;
-    if history.under_kafka.choice(now.may_lead(), is_unclean).is_some() && !is_conflict {
+    // Kafka elects a broker that has stopped cleanly even if it returns without its log.
+    let has_its_log = |id: &Id| is_unclean || !history.misleading.has(*id);
+    if history.under_kafka.choice(now.may_lead(), is_unclean).filter(has_its_log).is_some() && !is_conflict {
         return Err(Violation::NoLeader);
     }
-    if has_elr && (history.survivors & reporting).len() >= now.min_in_sync().max(2) {
+    let survivors = history.survivors & reporting;
+    // Without ELR the controller must assume that an ISR of any size has committed records.
+    let has_paused = !(survivors & state.were_in_isr).is_empty() && (has_elr || now.min_in_sync() == 1);
+    if has_paused || (has_elr && survivors.len() >= now.min_in_sync().max(2)) {
         return Err(Violation::SurvivorsWait);
     }
     Ok(())

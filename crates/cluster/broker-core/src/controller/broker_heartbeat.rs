@@ -79,7 +79,12 @@ impl ControllerRequest for BrokerHeartbeatRequest {
 fn log_report(sent: &ReplicaLogEnd) -> LogReport {
     let end = LogEnd { epoch: sent.last_epoch, offset: sent.end_offset, start: sent.start_offset };
     let end = (end.offset >= Offset::ZERO).then_some(end);
-    LogReport { partition: (sent.topic_id, sent.partition), leader_epoch: sent.leader_epoch, end }
+    LogReport {
+        partition: (sent.topic_id, sent.partition),
+        leader_epoch: sent.leader_epoch,
+        end,
+        was_in_isr: sent.was_in_isr,
+    }
 }
 
 /// Stores a registered broker's health report and assesses it against those of the other brokers.

@@ -78,7 +78,8 @@ impl Lifecycle {
             it.rare.awaits_recovery && self.replicas.unserved.has_closed_log((topic.id, *index))
         };
         let report = |(topic, index, registered): Located<'_>| {
-            let end = self.replicas.partitions.get(topic.id, index).and_then(|partition| partition.log_end());
+            let partition = self.replicas.partitions.get(topic.id, index);
+            let end = partition.as_ref().and_then(|partition| partition.log_end());
             ReplicaLogEnd {
                 topic_id: topic.id,
                 partition: index,
@@ -86,6 +87,7 @@ impl Lifecycle {
                 last_epoch: end.map_or(LeaderEpoch::NONE, |end| end.epoch),
                 end_offset: end.map_or(Offset::NONE, |end| end.offset),
                 start_offset: end.map_or(Offset::ZERO, |end| end.start),
+                was_in_isr: partition.is_some_and(|partition| partition.was_in_isr()),
             }
         };
         let ends: Vec<_> =

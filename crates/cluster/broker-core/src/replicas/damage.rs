@@ -121,7 +121,11 @@ impl Reconcile {
             return;
         };
         let has_directories = image.state.metadata_version().has_directories();
-        let Some(on_damage) = next_step(registered, self.node, has_directories) else { return };
+        let Some(on_damage) =
+            next_step(registered, self.node, has_directories, |id| image.state.broker(id).is_some())
+        else {
+            return;
+        };
         let Some(Unopened { name, found, .. }) = self.unopened.swap_remove(&key) else { return };
         let settings = self.settings_of(image, topic);
         let open = self.open_options(&name, topic.id, found.dir, Some(&found), &settings, on_damage);
@@ -136,11 +140,16 @@ impl Reconcile {
 }
 
 /// Decides how to open this node's damaged replica; `None` means wait.
-fn next_step(registered: &Registered, node: NodeId, has_directories: bool) -> Option<OnDamage> {
+fn next_step(
+    registered: &Registered,
+    node: NodeId,
+    has_directories: bool,
+    is_registered: impl Fn(NodeId) -> bool,
+) -> Option<OnDamage> {
     let counts = |id: &NodeId| registered.isr.contains(id) || registered.rare.elr.contains(id);
     let is_intact =
         |id: NodeId| registered.was_in_sync(id) && registered.directory(id) != Some(LOST_DIRECTORY);
-    let others = registered.replicas.iter().any(|id| *id != node && is_intact(*id));
+    let others = registered.replicas.iter().any(|id| *id != node && is_intact(*id) && is_registered(*id));
     let is_reported = match registered.directory(node) {
         Some(directory) if has_directories => directory == LOST_DIRECTORY,
         _ => !counts(&node) || !others,
@@ -180,11 +189,16 @@ mod tests {
 
     #[test]
     fn a_damaged_replica_waits_until_it_is_not_needed() {
-        let now = |registered: &Registered| next_step(registered, NodeId(1), true);
+        let now = |registered: &Registered| next_step(registered, NodeId(1), true, |id| id != NodeId(3));
         assert_eq!(now(&registered(2, &[1, 2, 3], &[], HERE)), None, "it may be elected");
         assert_eq!(now(&registered(2, &[2, 3], &[], LOST_DIRECTORY)), Some(OnDamage::Truncate));
         assert_eq!(now(&registered(-1, &[], &[2], LOST_DIRECTORY)), None, "2 has all, and will be back");
         assert_eq!(now(&registered(-1, &[], &[], LOST_DIRECTORY)), Some(OnDamage::Bridge), "nobody has more");
+        assert_eq!(
+            now(&registered(-1, &[], &[3], LOST_DIRECTORY)),
+            Some(OnDamage::Bridge),
+            "3 was unregistered"
+        );
         assert_eq!(now(&registered(-1, &[1], &[], LOST_DIRECTORY)), Some(OnDamage::Bridge));
     }
 }

@@ -113,15 +113,14 @@ impl Reconcile {
             let broker = self.image.as_ref().and_then(|image| image.state.broker(id));
             broker.zip(registered.directory(id)).is_some_and(|(broker, at)| broker.has_online_directory(at))
         };
-        let has_other_copy = registered
-            .replicas
-            .iter()
-            .any(|id| *id != self.node && registered.was_in_sync(*id) && has_disk(*id));
-        if !has_other_copy && self.reported.insert(missing) {
+        let members = || registered.replicas.iter().filter(|id| registered.was_in_sync(**id));
+        let needed = settings.min_in_sync(members().count()).max(1);
+        let others = members().filter(|id| **id != self.node && has_disk(**id)).count();
+        if others < needed && self.reported.insert(missing) {
             let directory_id = uuid_to_text(missing);
             tracing::error!(
                 partition = %format_args!("{}-{index}", topic.name), directory_id,
-                "a log directory is missing, and no other broker has all records of some partitions in it: they stay offline. \
+                "a log directory is missing, and too few other brokers have all records of some partitions in it: they may stay offline. \
                  Mount its disk, or correct log.dirs, and restart the node. If the disk is lost for good, restart with \
                  chronik.log.dirs.lost={directory_id}: those partitions then go on with the most complete of their other \
                  replicas, or empty"

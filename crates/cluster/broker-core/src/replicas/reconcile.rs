@@ -305,6 +305,9 @@ impl Reconcile {
         self.remove_markers_if_known((topic.id, index), registered, partition.as_deref());
         self.report_assignment(image, topic, index, partition.as_deref());
         let Some(partition) = partition else { return self.note_closed(topic, index) };
+        if registered.has_leader() && registered.isr.contains(&self.node) {
+            partition.note_in_isr();
+        }
         if registered.leader == self.node {
             let others = registered.replicas.iter().filter(|id| **id != self.node);
             let is_barred = |id: &&NodeId| {

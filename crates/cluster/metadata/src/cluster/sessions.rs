@@ -19,9 +19,6 @@ use chronik_types::{BrokerEpoch, Millis, NodeId, Offset};
 
 use super::ClusterState;
 
-/// A living Chronik broker finds a new controller within this time.
-const FIRST_HEARTBEAT_MAX_MS: i64 = 1500;
-
 #[derive(Clone, Copy, Debug)]
 struct Session {
     epoch: BrokerEpoch,
@@ -128,8 +125,14 @@ impl Sessions {
 
     /// Returns the brokers to fence now: those whose sessions are over, once every other active Chronik broker has shown
     /// life since, or is among them. That is not waited for much longer than Kafka's session would have lasted.
-    /// `own` is the controller's node.
-    pub fn to_fence(&mut self, state: &ClusterState, own: NodeId, now: Millis) -> Vec<(NodeId, BrokerEpoch)> {
+    /// `own` is the controller's node. A broker that it has never heard is lost after `first_heartbeat_ms`.
+    pub fn to_fence(
+        &mut self,
+        state: &ClusterState,
+        own: NodeId,
+        first_heartbeat_ms: i64,
+        now: Millis,
+    ) -> Vec<(NodeId, BrokerEpoch)> {
         let is_active = |id: NodeId| state.broker(id).is_some_and(|broker| broker.is_active());
         let expired = self.brokers.iter().filter(|(id, it)| self.is_expired(it, now) && is_active(**id));
         let limit = expired.map(|(_, session)| session.heard.0 + self.timeout_ms + self.timeout_ms / 3).min();
@@ -145,8 +148,7 @@ impl Sessions {
             let is_asked = state.broker(*id).is_some_and(|broker| broker.is_active() && broker.is_chronik());
             if is_asked && !session.has_answered {
                 let silence_ms = now.0 - session.heard.0;
-                session.lost |=
-                    session.metadata_offset == Offset::NONE && silence_ms >= FIRST_HEARTBEAT_MAX_MS;
+                session.lost |= session.metadata_offset == Offset::NONE && silence_ms >= first_heartbeat_ms;
                 self.is_calling_roll |= !session.lost && silence_ms < self.timeout_ms;
             }
         }

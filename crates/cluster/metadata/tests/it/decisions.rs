@@ -7,7 +7,7 @@ use crate::support::name;
 use bytes::Bytes;
 use chronik_metadata::cluster::*;
 use chronik_metadata::machine::{Decision, DecisionContext, Machine};
-use chronik_metadata::records::{Change, FeatureRangeRecord, Record};
+use chronik_metadata::records::{Change, FeatureRangeRecord, PartitionChangeRecord, Record};
 use chronik_types::{
     BrokerEpoch, ErrorCode, LeaderEpoch, Millis, NodeId, Offset, PartitionEpoch, PartitionIndex, TopicId,
 };
@@ -121,7 +121,7 @@ fn reassign(words: &mut Words<'_>) -> Command {
     AlterPartitionReassignments { principal: None, topics, allow_replication_factor_change }.into()
 }
 
-fn command(line: &str, topic: TopicId) -> Command {
+fn command(state: &ClusterState, line: &str, topic: TopicId) -> Command {
     let mut words = Words(line.split_whitespace());
     let words = &mut words;
     match words.text() {
@@ -193,6 +193,26 @@ fn sorted(changes: &[Change]) -> Vec<String> {
     shown
 }
 
+/// Removes the tagged fields that Kafka skips, and the changes that have no others.
+fn as_kafka_reads(mut changes: Vec<Change>) -> Vec<Change> {
+    for change in &mut changes {
+        if let Record::PartitionChange(record) = &mut change.record {
+            (record.last_in_sync, record.unverified_replicas) = (Vec::new(), Vec::new());
+        }
+    }
+    changes.retain(|change| match &change.record {
+        Record::PartitionChange(it) => {
+            *it != PartitionChangeRecord {
+                topic_id: it.topic_id,
+                partition_id: it.partition_id,
+                ..Default::default()
+            }
+        }
+        _ => true,
+    });
+    changes
+}
+
 /// Whether the command is a shutdown request from a broker that is already fenced. Kafka then fences it again and
 /// rechecks its partitions; we do not.
 fn is_fenced_again(state: &ClusterState, command: &Command) -> bool {
@@ -217,14 +237,14 @@ fn decisions_match_kafkas_controller() {
             (machine, end) = (new(), Offset(0));
         }
         if !["new", "apply"].contains(&request) {
-            let command = command(request, topic);
+            let command = command(machine.state(), request, topic);
             let at = DecisionContext { now: Millis(1), end };
             let Decision { changes, reply } = machine.decide(at, command.clone());
             let state = machine.state();
             let now = state.topic(topic).map(|topic| format!("{:#?}", topic.partitions));
             let where_ = format!("line {}: {request}: {}", number + 1, now.unwrap_or_default());
             if !is_fenced_again(state, &command) {
-                assert_eq!(sorted(&changes), sorted(&kafkas), "{where_}");
+                assert_eq!(sorted(&as_kafka_reads(changes)), sorted(&kafkas), "{where_}");
             }
             assert_eq!(shown(reply), answer, "{where_}");
             decisions += 1;

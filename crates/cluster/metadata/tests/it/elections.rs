@@ -81,8 +81,12 @@ impl Cluster {
 
     fn report_log(&mut self, now_ms: i64, id: i32, end: LogEnd) {
         let partition = (self.state().topic_id("t").unwrap(), PartitionIndex(0));
-        let report =
-            LogReport { partition, leader_epoch: self.partition("t", 0).leader_epoch, end: Some(end) };
+        let report = LogReport {
+            partition,
+            leader_epoch: self.partition("t", 0).leader_epoch,
+            end: Some(end),
+            was_in_isr: false,
+        };
         if let Some(command) = self.leader.machine_mut().note_heard(NodeId(id), Millis(now_ms), &[report]) {
             self.ask(command);
         }
@@ -242,7 +246,7 @@ fn a_lost_broker_is_fenced_once_the_others_have_answered_or_are_lost_too() {
     let cluster = cluster(&[1, 2, 3], "2", true);
     let (state, epoch) = (cluster.state(), |id| cluster.epoch(id));
     let fenced = |sessions: &mut Sessions, now_ms| -> Vec<i32> {
-        sessions.to_fence(state, NodeId(9), Millis(now_ms)).iter().map(|(id, _)| id.0).collect()
+        sessions.to_fence(state, NodeId(9), 1500, Millis(now_ms)).iter().map(|(id, _)| id.0).collect()
     };
     let mut sessions = Sessions::start(state, SESSION_MS, Millis(0));
     sessions.lost(NodeId(1), epoch(1));
@@ -259,4 +263,35 @@ fn a_lost_broker_is_fenced_once_the_others_have_answered_or_are_lost_too() {
     assert!(fenced(&mut sessions, 5000).is_empty());
     sessions.answer_roll_call(NodeId(3), Millis(202));
     assert_eq!(fenced(&mut sessions, 5000), [1]);
+}
+
+#[test]
+fn a_replica_that_has_only_paused_does_not_wait_for_one_that_has_died() {
+    for has_elr in [true, false] {
+        let mut cluster = after_an_outage("1", has_elr);
+        cluster.beat(1);
+        let partition = (cluster.state().topic_id("t").unwrap(), PartitionIndex(0));
+        let end = Some(LogEnd { epoch: LeaderEpoch(0), offset: Offset(5), start: Offset::ZERO });
+        let report = LogReport {
+            partition,
+            leader_epoch: cluster.partition("t", 0).leader_epoch,
+            end,
+            was_in_isr: true,
+        };
+        let command = cluster.leader.machine_mut().note_heard(NodeId(1), Millis(0), &[report]).unwrap();
+        cluster.ask(command);
+        assert_eq!(cluster.partition("t", 0).leader, NodeId(1));
+    }
+}
+
+#[test]
+fn a_stale_replica_does_not_outrank_members_that_show_no_loss() {
+    for (members, stale) in [(&[2, 3][..], (1, 7, 900)), (&[2], (1, -1, 900))] {
+        let mut cluster = cluster(&[2, 3, 1], "1", true);
+        assert_eq!(cluster.propose(0, members), None);
+        let brokers = members.iter().map(|id| (NodeId(*id), cluster.epoch(*id))).collect();
+        cluster.ask(FenceBrokers { brokers }).unwrap();
+        cluster.start_after(End::Killed, members);
+        assert_eq!(cluster.report(0, &[stale, (3, 5, 100), (2, 5, 100)]), 2);
+    }
 }

@@ -421,7 +421,7 @@ fn a_move_is_not_cancelled_at_the_cost_of_records() {
     assert_transcript(
         &cluster,
         &expect![[r#"
-        -> [("t", [(0, Err(CommandError { code: INVALID_REPLICA_ASSIGNMENT, message: Some("Cancelling could lose records: none of the former replicas of t-0 is in sync.") }))])]
+        -> [("t", [(0, Err(CommandError { code: INVALID_REPLICA_ASSIGNMENT, message: Some("Cancelling could lose records: too few of the former replicas of t-0 are in sync.") }))])]
         23 CONFIG_RECORD v0 resource_type: 2, resource_name: "t", name: "unclean.leader.election.enable", value: Some("true")
         -> [(Topic("t"), Ok(()))]
         24 PARTITION_CHANGE_RECORD v2 vdcyJi_rTpWiIKg5ex3Nrw-0 isr=[1] replicas=[1] adding=[] removing=[] directories=[1] leader=1

@@ -46,6 +46,16 @@ impl Partition {
         Some(LogEnd { epoch, offset: log.end_offset(), start: log.start_offset() })
     }
 
+    /// Notes that the metadata has this replica in the ISR of a leader.
+    pub fn note_in_isr(&self) {
+        self.state.lock().was_in_isr = true;
+    }
+
+    /// Whether that has been so since the log was opened.
+    pub fn was_in_isr(&self) -> bool {
+        self.state.lock().was_in_isr
+    }
+
     /// On a leader that has yet to record the start of its epoch, returns that.
     pub fn unrecorded_epoch(&self) -> Option<CaughtUp> {
         self.state.lock().unrecorded_epoch()

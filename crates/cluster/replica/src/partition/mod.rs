@@ -99,6 +99,8 @@ struct State {
     high_watermark: Offset,
     /// The last leader epoch in which the log is recorded, in this run, to have caught up.
     recorded_epoch: LeaderEpoch,
+    /// Whether the replica has been in the ISR of a leader since the log was opened.
+    was_in_isr: bool,
     /// Whether a truncation is being prepared. No fetched records are appended until it is done or cancelled.
     is_truncating: bool,
     sync: Sync,
@@ -176,6 +178,7 @@ impl Partition {
             partition_epoch: PartitionEpoch(-1),
             high_watermark,
             recorded_epoch: LeaderEpoch::NONE,
+            was_in_isr: false,
             is_truncating: false,
             sync: Sync::Idle,
             is_sync_owed: false,

@@ -78,7 +78,12 @@ impl Partition {
         let is_online = !from.data.is_offline() && !to.data.is_offline();
         let Some(log) = log.filter(|_| is_quiet && is_online) else { return Ok(Switch::NotNow) };
         assert!(self.is_in(&from.data), "a log has one move at a time");
+        let caught_up = from.data.bounds.caught_up(self.topic_id, self.name.partition);
         let former = log.switch_to(future, &from.log_dir, &to.log_dir, unique)?;
+        to.data.bounds.note_caught_up(self.topic_id, self.name.partition, caught_up);
+        if let Err(error) = to.data.bounds.sync() {
+            to.data.failed(&error);
+        }
         self.dir.store(Arc::clone(&to.data));
         state.abandon_second_copy();
         state.dirty_bytes = 0;

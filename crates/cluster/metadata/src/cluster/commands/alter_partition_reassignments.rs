@@ -148,8 +148,7 @@ fn cancel(
     let mut target = Target::of(partition);
     if !rules.unclean && (isr.is_empty() || rules.removes_needed_replica(partition, &replicas, &isr)) {
         return refused(format!(
-            "Cancelling could lose records: only {} of the former replicas of {}-{index} are in sync.",
-            isr.len(),
+            "Cancelling could lose records: too few of the former replicas of {}-{index} are in sync.",
             topic.name
         ));
     }

@@ -8,7 +8,7 @@ use uuid::Uuid;
 use super::too_old;
 use super::{Change, CommandError, Context, Decision, broker_in_epoch};
 use crate::cluster::leadership::{self, Event, Rules, Target, TopicRules, may_lead};
-use crate::cluster::{LOST_DIRECTORY, Located, UNAVAILABLE_DIRECTORY};
+use crate::cluster::{LOST_DIRECTORY, Located, RESERVED_DIRECTORIES, UNAVAILABLE_DIRECTORY};
 
 /// A broker has put replicas into log directories.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -112,5 +112,14 @@ fn assign(
     // waiting for it.
     let acceptable =
         |node| if node == broker && is_back { works(node) } else { may_lead(context, partition, node) };
-    Target::of(partition).directory(broker, directory).change(topic.id, index, &rules, &acceptable)
+    let mut target = Target::of(partition).directory(broker, directory);
+    // A replica whose directory is gone starts again with an empty log, even if its broker has stopped cleanly.
+    let is_gone = |at: Uuid| {
+        at >= RESERVED_DIRECTORIES
+            && context.state.broker(broker).is_some_and(|it| !it.has_online_directory(at))
+    };
+    if rules.compares && partition.directory(broker).is_some_and(|at| at != directory && is_gone(at)) {
+        target = target.unclean_shutdown(broker).unverified(broker);
+    }
+    target.change(topic.id, index, &rules, &acceptable)
 }

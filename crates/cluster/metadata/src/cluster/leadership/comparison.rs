@@ -10,8 +10,8 @@ use chronik_types::{LeaderEpoch, NodeId, planted};
 use smallvec::SmallVec;
 
 use super::reports::Round;
-use super::{LogEnd, Rules, has_replica_online, may_lead};
-use crate::cluster::{Context, Partition, PartitionKey, UNAVAILABLE_DIRECTORY};
+use super::{LogEnd, LogReport, Rules, has_replica_online, may_lead};
+use crate::cluster::{Context, LOST_DIRECTORY, Partition, PartitionKey, UNAVAILABLE_DIRECTORY};
 
 /// The replica that a comparison elects.
 #[derive(Clone, Copy, Debug)]
@@ -26,15 +26,62 @@ pub(crate) struct Winner {
 /// What is known of a replica.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Answer {
-    Log(LogEnd),
-    /// Its disk is lost, or its broker was removed.
-    Gone,
+    Log {
+        end: LogEnd,
+        was_in_isr: bool,
+    },
+    /// Its log is lost, or its broker was removed.
+    Lost,
+    /// Its log directory has failed or is missing. That disk may be intact.
+    Offline,
     /// It could lead, but its broker runs Kafka and reports nothing.
     Unknown,
     /// Its broker is active, and will report with its next heartbeat.
     Due,
     /// Its broker is down or starting, or cannot use the log for now.
     Missing,
+}
+
+/// The members of a partition, counted by their answers.
+#[derive(Default)]
+struct Members {
+    all: usize,
+    logs: usize,
+    /// The logs of disks that show no loss.
+    verified: usize,
+    /// The logs that have stayed open since they were in sync. Each has every committed record.
+    certain: usize,
+    lost: usize,
+    offline: usize,
+}
+
+impl Members {
+    fn count(partition: &Partition, answers: impl Iterator<Item = (NodeId, Answer)>) -> Members {
+        let mut members = Members::default();
+        for (id, answer) in answers {
+            members.all += 1;
+            match answer {
+                Answer::Log { was_in_isr, .. } => {
+                    members.logs += 1;
+                    members.verified += usize::from(partition.is_complete(id));
+                    members.certain += usize::from(partition.is_complete(id) && was_in_isr);
+                }
+                Answer::Lost => members.lost += 1,
+                Answer::Offline => members.offline += 1,
+                Answer::Unknown | Answer::Due | Answer::Missing => {}
+            }
+        }
+        members
+    }
+
+    fn have_all_answered(&self) -> bool {
+        self.logs > 0 && self.logs + self.lost + self.offline == self.all
+    }
+
+    /// Whether so many have answered that one log is intact, unless `min_isr` disks have lost something.
+    fn include_intact_log(&self, min_isr: usize) -> bool {
+        self.logs + self.lost >= min_isr.min(self.all)
+    }
 }
 
 /// Returns the replica to elect, or `None` if the partition must wait. `is_forced`: an operator has asked for an unclean
@@ -55,55 +102,64 @@ pub(crate) fn compare(
     let mut answers: SmallVec<[_; 4]> =
         replicas.map(|id| (id, answer(context, partition, round, id))).collect();
     answers.sort_by_key(|(id, _)| (!partition.is_complete(*id), !is_member(*id)));
-    let members = || answers.iter().filter(|(id, _)| is_member(*id));
-    let with_log = || members().filter(|(_, answer)| matches!(answer, Answer::Log(_)));
-    let back = with_log().count() + members().filter(|(_, answer)| *answer == Answer::Gone).count();
-    let verified = with_log().filter(|(id, _)| partition.is_complete(*id)).count();
-    let needed = rules.commit_size().min(members().count());
-    let has_all = back == members().count() && with_log().next().is_some();
+    let members = Members::count(partition, answers.iter().copied().filter(|(id, _)| is_member(*id)));
+    let is_clean = is_safe(context, rules, partition, &members);
 
-    let is_clean = if is_recovery {
-        has_all && context.state.recovery().is_some_and(|it| context.state.missing_brokers(&it).is_empty())
-    } else {
-        let kafka_elects =
-            members().any(|(id, _)| partition.awaits(*id) && may_lead(context, partition, *id));
-        let is_enough = has_all || (rules.elr && verified >= rules.min_isr.max(2));
-        (kafka_elects && (back >= needed || needed == 1 || !rules.compares))
-            || (is_enough && !planted!(AwaitKafkasChoice))
+    let is_reliable = members.certain > 0 || members.verified > 1;
+    let is_settled = members.certain > 0 || (members.have_all_answered() && members.verified > 0);
+    let is_awaited = |&(id, answer): &(NodeId, Answer)| {
+        let is_needed = match answer {
+            Answer::Due => is_member(id) || !is_reliable,
+            Answer::Missing => rules.compares && !is_settled && !planted!(CompareWithoutWaiting),
+            _ => false,
+        };
+        is_needed && context.reports.awaits(round, id)
     };
-    let is_awaited = |&(id, answer): &(NodeId, Answer)| match answer {
-        Answer::Due => true,
-        Answer::Missing
-            if !rules.compares || (has_all && verified > 0) || planted!(CompareWithoutWaiting) =>
-        {
-            false
-        }
-        Answer::Missing => context.reports.awaits(round, id),
-        Answer::Log(_) | Answer::Gone | Answer::Unknown => false,
-    };
-    if !is_forced && (!(is_clean || rules.unclean && !is_recovery) || answers.iter().any(is_awaited)) {
+    let is_allowed = is_clean || (rules.unclean && !is_recovery);
+    if !is_forced && (!is_allowed || answers.iter().any(is_awaited)) {
         return None;
     }
 
-    // Under a Kafka leader no follower learns that it has caught up, so another replica's stale log might rank higher.
-    let is_ranked = |id: &NodeId| context.state.broker(*id).is_none_or(|broker| broker.reports_logs());
-    let takes_all = with_log().next().is_none() || partition.replicas.iter().all(is_ranked);
-    let logs = answers
-        .iter()
-        .filter(|(id, _)| takes_all || is_member(*id))
-        .filter_map(|(id, answer)| if let Answer::Log(end) = answer { Some((*id, *end)) } else { None });
-    // Kafka's choice stands although it shows nothing, unless the other members' logs can be relied on.
-    let is_reliable = verified > 0 || (needed > 1 && back >= needed);
-    let is_chosen =
-        |id| (partition.awaits(id) && !is_reliable) || (is_member(id) && with_log().next().is_none());
-    let guess = answers.iter().find(|(id, answer)| *answer == Answer::Unknown && is_chosen(*id));
+    // Kafka's choice stands although it shows nothing, unless the other members' logs say more.
+    let say_more =
+        members.verified > 0 || (rules.commit_size() > 1 && members.include_intact_log(rules.min_isr));
+    let is_chosen = |id| (partition.awaits(id) && !say_more) || (is_member(id) && members.logs == 0);
+    if let Some(&(id, _)) = answers.iter().find(|(id, answer)| *answer == Answer::Unknown && is_chosen(*id)) {
+        return Some(Winner { id, epoch: LeaderEpoch::NONE, is_clean });
+    }
+    // Another replica can have more only if the members have lost records. Its rank proves that only if it has an epoch,
+    // and if the members have recorded theirs, which they cannot under a Kafka leader.
+    let records_epochs = |id: &NodeId| context.state.broker(*id).is_none_or(|broker| broker.reports_logs());
+    let admits_others = !is_reliable && partition.replicas.iter().all(records_epochs);
+    let logs = answers.iter().filter_map(|&(id, answer)| {
+        let Answer::Log { end, .. } = answer else { return None };
+        (is_member(id) || members.logs == 0 || (admits_others && end.epoch != LeaderEpoch::NONE))
+            .then_some((id, end))
+    });
     let any = || {
         answers.iter().find(|(id, answer)| *answer != Answer::Missing && may_lead(context, partition, *id))
     };
-    let unranked = |&(id, _): &(NodeId, Answer)| (id, LeaderEpoch::NONE);
     let best = most_complete(logs).map(|(id, end)| (id, end.epoch));
-    let (id, epoch) = guess.map(unranked).or(best).or_else(|| any().map(unranked))?;
+    let (id, epoch) = best.or_else(|| any().map(|(id, _)| (*id, LeaderEpoch::NONE)))?;
     Some(Winner { id, epoch, is_clean })
+}
+
+/// Whether the members' answers allow an election without anybody's consent.
+fn is_safe(context: &Context<'_>, rules: &Rules, partition: &Partition, members: &Members) -> bool {
+    if partition.rare.awaits_recovery {
+        let recovery = context.state.recovery();
+        return members.have_all_answered()
+            && recovery.is_some_and(|it| context.state.missing_brokers(&it).is_empty());
+    }
+    let has_intact_log = members.include_intact_log(rules.commit_size());
+    // Where one disk may lose records anyway, Kafka's choice need not show its log.
+    let may_guess = !rules.compares || rules.commit_size().min(members.all) == 1;
+    let kafka_elects =
+        partition.replicas.iter().any(|id| partition.awaits(*id) && may_lead(context, partition, *id));
+    let is_enough = members.certain > 0
+        || (members.have_all_answered() && has_intact_log)
+        || (rules.elr && members.verified >= rules.min_isr.max(2));
+    (kafka_elects && (has_intact_log || may_guess)) || (is_enough && !planted!(AwaitKafkasChoice))
 }
 
 /// Returns the most complete log. Of equal ones, that is the first.
@@ -116,19 +172,23 @@ pub(crate) fn most_complete<T>(logs: impl Iterator<Item = (T, LogEnd)> + Clone) 
 }
 
 fn answer(context: &Context<'_>, partition: &Partition, round: Option<&Round>, id: NodeId) -> Answer {
-    let Some(broker) = context.state.broker(id) else { return Answer::Gone };
+    let Some(broker) = context.state.broker(id) else { return Answer::Lost };
     let is_online = has_replica_online(context, partition, id);
     let is_excluded = || {
         partition.rare.awaits_recovery && context.state.recovery().is_some_and(|it| it.excluded.contains(&id))
     };
-    match (broker.is_active(), round.and_then(|round| round.report_of(broker))) {
-        (true, Some(Some(end))) if is_online => Answer::Log(end),
-        (true, Some(None)) if !is_online && partition.directory(id) != Some(UNAVAILABLE_DIRECTORY) => {
-            Answer::Gone
+    let report = round.and_then(|round| round.report_of(broker)).filter(|_| broker.is_active());
+    match (report, partition.directory(id)) {
+        (Some(LogReport { end: Some(end), was_in_isr, .. }), _) if is_online => {
+            Answer::Log { end, was_in_isr }
         }
-        _ if is_excluded() => Answer::Gone,
-        (true, None) if broker.reports_logs() => Answer::Due,
-        (true, None) if is_online => Answer::Unknown,
+        _ if is_excluded() => Answer::Lost,
+        (Some(LogReport { end: None, .. }), Some(LOST_DIRECTORY)) => Answer::Lost,
+        (Some(LogReport { end: None, .. }), Some(at)) if !is_online && at != UNAVAILABLE_DIRECTORY => {
+            Answer::Offline
+        }
+        (None, _) if broker.is_active() && broker.reports_logs() => Answer::Due,
+        (None, _) if broker.is_active() && is_online => Answer::Unknown,
         _ => Answer::Missing,
     }
 }

@@ -38,7 +38,7 @@ pub(crate) struct Rules {
     pub(crate) unclean: bool,
     /// Whether the ELR feature is enabled.
     pub(crate) elr: bool,
-    /// Whether the partition has logs to compare: several replicas, of which one can report. If not, all is as in Kafka.
+    /// Whether the partition has logs to compare: several replicas, of which one runs Chronik. If not, all is as in Kafka.
     pub(crate) compares: bool,
     /// The version of the change record, which decides what it can hold.
     pub(crate) version: i16,
@@ -106,10 +106,10 @@ impl<'a> TopicRules<'a> {
 
     /// The rules for a partition of a topic.
     pub(crate) fn of(&self, topic: &Topic, partition: &Partition) -> Rules {
-        let can_report =
-            |id: &NodeId| self.context.state.broker(*id).is_some_and(|broker| broker.reports_logs());
+        let is_chronik =
+            |id: &NodeId| self.context.state.broker(*id).is_some_and(|broker| broker.is_chronik());
         Rules {
-            compares: partition.replicas.len() > 1 && partition.replicas.iter().any(can_report),
+            compares: partition.replicas.len() > 1 && partition.replicas.iter().any(is_chronik),
             ..self.of_topic(topic)
         }
     }
@@ -178,8 +178,17 @@ pub(crate) fn changes_of<'a>(
     let topic_rules = TopicRules::open(context);
     let leaving = event.leaving();
     partitions.filter_map(move |(topic, index, partition)| {
+        // After a controller has failed between the steps of fencing, a partition may await a broker that is still active
+        // and yet dead. So only a broker's own heartbeat elects it.
+        let is_awaited = |node: &NodeId| partition.awaits(*node) && may_lead(context, partition, *node);
+        if matches!(*event, Event::Back(back) if !partition.awaits(back))
+            && partition.replicas.iter().any(is_awaited)
+        {
+            return None;
+        }
         let acceptable = |node: NodeId| match event {
             Event::Back(back) if node == *back => has_replica_online(context, partition, node),
+            Event::Back(back) if partition.awaits(*back) => false,
             _ => !leaving.contains(&node) && may_lead(context, partition, node),
         };
         let target = Target::of(partition).without(leaving);

@@ -31,6 +31,8 @@ pub struct LogReport {
     pub leader_epoch: LeaderEpoch,
     /// `None` if the log is not open.
     pub end: Option<LogEnd>,
+    /// Whether the replica has been in the ISR since its log was opened, so that no restart can have cost it records.
+    pub was_in_isr: bool,
 }
 
 /// The reports about all partitions. Times are on the shell's monotonic clock.
@@ -46,8 +48,9 @@ pub struct LogReports {
 #[derive(Clone, Copy, Debug)]
 struct Heard {
     last: Millis,
-    /// Since when it has been heard as a fenced broker, without a session timeout of silence.
-    fenced_since: Option<Millis>,
+    is_active: bool,
+    /// Since when it has been heard in that state, without a session timeout of silence.
+    since: Millis,
 }
 
 /// The reports about a partition in one leader epoch.
@@ -55,17 +58,16 @@ struct Heard {
 pub(super) struct Round {
     leader_epoch: LeaderEpoch,
     began: Millis,
-    logs: SmallVec<[(NodeId, BrokerEpoch, Option<LogEnd>); 3]>,
+    logs: SmallVec<[(NodeId, BrokerEpoch, LogReport); 3]>,
 }
 
 impl Round {
     /// Returns a broker's report, if its present process has sent one.
-    #[expect(clippy::option_option, reason = "no report, or a report of no log")]
-    pub(super) fn report_of(&self, broker: &Broker) -> Option<Option<LogEnd>> {
+    pub(super) fn report_of(&self, broker: &Broker) -> Option<LogReport> {
         self.logs
             .iter()
             .find(|(id, epoch, _)| (*id, *epoch) == (broker.id, broker.epoch))
-            .map(|(.., end)| *end)
+            .map(|(.., report)| *report)
     }
 }
 
@@ -85,8 +87,9 @@ impl LogReports {
     ) -> Vec<PartitionKey> {
         self.now = now;
         let active = state.broker(id).filter(|broker| broker.is_active());
-        let since = self.recently_heard(id).and_then(|heard| heard.fenced_since).unwrap_or(now);
-        self.heard.insert(id, Heard { last: now, fenced_since: active.is_none().then_some(since) });
+        let is_active = active.is_some();
+        let since = self.recently_heard(id).filter(|it| it.is_active == is_active).map_or(now, |it| it.since);
+        self.heard.insert(id, Heard { last: now, is_active, since });
         if self.rounds.len() > state.leaderless_count() {
             self.rounds.retain(|key, _| state.find(*key).is_some_and(|(.., it)| !it.has_leader()));
         }
@@ -99,7 +102,7 @@ impl LogReports {
             if state.find(report.partition).is_some_and(|(.., it)| is_current(it)) {
                 let logs = &mut self.begin(report.partition, report.leader_epoch).logs;
                 logs.retain(|(other, ..)| *other != id);
-                logs.push((id, broker.epoch, report.end));
+                logs.push((id, broker.epoch, *report));
                 partitions.push(report.partition);
             }
         }
@@ -138,9 +141,7 @@ impl LogReports {
         let began = round.map_or(self.now, |round| round.began);
         let sessions_since = |time: Millis| (self.now.0 - time.0) / self.session_ms.max(1);
         sessions_since(began) < 1
-            || self
-                .recently_heard(id)
-                .is_some_and(|it| sessions_since(it.fenced_since.unwrap_or(began)) < SESSIONS_MAX)
+            || self.recently_heard(id).is_some_and(|it| sessions_since(it.since.max(began)) < SESSIONS_MAX)
     }
 
     fn recently_heard(&self, id: NodeId) -> Option<&Heard> {

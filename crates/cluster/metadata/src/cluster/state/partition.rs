@@ -60,6 +60,7 @@ pub struct RareLists {
     /// have all of them.
     pub last_in_sync: Nodes,
     /// The replicas that were last in sync and may have lost records since. They are elected only by a comparison.
+    /// One that is also in the ELR was killed under release 1.0, and its disk shows no loss.
     pub unverified: Nodes,
     /// Whether the partition has had no leader since the quorum was recovered. All its replicas are compared.
     pub awaits_recovery: bool,
@@ -116,7 +117,7 @@ impl Partition {
 
     /// Whether a replica has every committed record, as far as its broker can tell.
     pub fn is_complete(&self, node: NodeId) -> bool {
-        self.is_listed(node) && !self.rare.unverified.contains(&node)
+        self.rare.elr.contains(&node) || (self.is_listed(node) && !self.rare.unverified.contains(&node))
     }
 
     fn is_listed(&self, node: NodeId) -> bool {
@@ -274,7 +275,8 @@ impl Partition {
         }
         if !(self.rare.unverified.is_empty() && change.unverified_replicas.is_empty()) {
             let is_unverified = |id: &NodeId| {
-                (self.rare.unverified.contains(id) || change.unverified_replicas.contains(id))
+                (change.unverified_replicas.contains(id)
+                    || (change.last_in_sync.is_empty() && self.rare.unverified.contains(id)))
                     && self.is_listed(*id)
                     && !(self.has_leader() && self.isr.contains(id))
             };
