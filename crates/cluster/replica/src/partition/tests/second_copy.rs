@@ -44,7 +44,7 @@ fn complete(follower: &Partition) {
 
 /// Returns the end of the follower's log, and its fetch offset.
 fn ends(follower: &Partition) -> (i64, i64) {
-    (follower.log_end().unwrap().1.0, follower.position(follower.leader_epoch()).unwrap().end.0)
+    (follower.log_end().unwrap().offset.0, follower.position(follower.leader_epoch()).unwrap().end.0)
 }
 
 #[test]
@@ -154,7 +154,7 @@ fn a_loss_of_power_leaves_the_old_log_or_the_whole_copy() {
             if let Some(future) = future.filter(|_| !disk.exists(&data.join("t-0")).unwrap()) {
                 disk.rename(&data.join(future), &data.join("t-0")).unwrap();
             }
-            let end = open(&disk).log_end().unwrap().1.0;
+            let end = open(&disk).log_end().unwrap().offset.0;
             assert!(end == 9 || (end == 2 && !is_replaced), "{end} after {operations} operations");
             ends.insert(end);
         }
