@@ -110,7 +110,9 @@ impl Quorum {
                 Some(refusal) => self.respond(state, token, refusal),
                 None => {
                     self.step(state, Event::Request { token, cluster_id, request });
-                    fetcher.into_iter().for_each(|id| self.note_fetch(state, id));
+                    if let Some(id) = fetcher {
+                        self.note_fetch(state, id);
+                    }
                 }
             }
         });

@@ -106,7 +106,8 @@ fn check(options: &Options) -> bool {
         scope.spawn(work);
         work();
     });
-    let (states, failed) = (states.into_inner(), failed.into_inner());
+    let states = states.into_inner();
+    let failed = failed.into_inner();
     println!("{bounds:?}: {states} states in {:.0?}: {failed} violations", began.elapsed());
     failed == 0
 }
@@ -117,6 +118,11 @@ fn check_rules() -> bool {
         planted::with(Some(fault), || {
             let writes = if fault == PlantedFault::RankByLastBatch { 2 } else { 1 };
             let mut model = Model::new(scenarios()[scenario], writes);
+            if fault == PlantedFault::RemoveNeededReplicas {
+                // With one more fault, the states would not fit into memory.
+                let begin = Step::Reassign([2, 3].into_iter().collect());
+                model.initial = model.next(model.initial, begin).expect("nothing is elected");
+            }
             let outcome =
                 search::run(&mut model, Bounds { faults: RULE_FAULTS_MAX, kinds, writes }, Some(violation));
             let Some(trace) = outcome.violations.get(&violation) else {

@@ -187,8 +187,10 @@ pub fn check_election(scenario: Scenario, state: &State, election: &Election) ->
         return fails_if(!history.has_stopped && !history.has_kafka_ruled, Violation::LossAfterPauses);
     }
     if !scenario.has_elr && !was_recovered {
+        // Its disk may only be unmounted.
+        let has_dropped = |id: Id| !(log(id).records & dropped).is_empty();
         return fails_if(
-            kafkas.is_none() && history.under_kafka.isr.iter().any(holds_dropped),
+            kafkas.is_none() && history.under_kafka.isr.iter().any(has_dropped),
             Violation::LossWithoutElr,
         );
     }
@@ -216,7 +218,8 @@ pub fn check_waiting(model: &mut Model, state: &State) -> Result<(), Violation> 
         }
     }
     let Scenario { has_elr, is_unclean, kafka_brokers, .. } = model.scenario;
-    let (now, history) = (model.metadata(state), &state.history);
+    let now = model.metadata(state);
+    let history = &state.history;
     let reporting = now.active - kafka_brokers - now.without_directory;
     // Each disk that answers could be the one that has lost records, so keeping them comes first.
     let needed = now.min_in_sync().min(history.complete.len());

@@ -42,7 +42,8 @@ pub fn choose(scenarios: &[Scenario], count: usize) -> Vec<Value> {
 fn walk(models: &mut [Model; 2], seed: usize) -> Trace {
     let Scenario { has_elr, is_unclean, min_isr, factor, .. } = models[1].scenario;
     let mut states = [State { is_kafka: true, ..models[0].initial }, models[1].initial];
-    let (mut steps, mut kinds) = (Vec::new(), BTreeSet::new());
+    let mut steps = Vec::new();
+    let mut kinds = BTreeSet::new();
     for turn in 0..ACTIONS {
         let mut possible = actions(&models[0], &states[0]);
         possible.retain(|step| actions(&models[1], &states[1]).contains(step));
@@ -50,7 +51,8 @@ fn walk(models: &mut [Model; 2], seed: usize) -> Trace {
         let action = if turn == 0 { Step::Write } else { possible[drawn] };
         let mut step = describe(action);
         for ((model, state), name) in models.iter_mut().zip(&mut states).zip(["kafka", "chronik"]) {
-            let (before, acknowledged) = (model.metadata(state), state.history.acknowledged);
+            let before = model.metadata(state);
+            let acknowledged = state.history.acknowledged;
             *state = settle(model, *state, action);
             let now = model.metadata(state);
             let list = |set: Set| set.iter().collect::<Vec<_>>();

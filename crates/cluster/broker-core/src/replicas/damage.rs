@@ -3,8 +3,8 @@
 //!
 //! The log is first left closed and unchanged, and the broker reports the replica as lost ([`LOST_DIRECTORY`]). That
 //! removes it from the ISR and the eligible leader replicas before this broker may lead anything. Once the image shows
-//! that, the log is opened, truncated at the damage, and refetched from the leader. If no other replica that was last
-//! in sync is intact, this one keeps all of its intact batches instead.
+//! that, the log is opened, truncated at the damage, and refetched from the leader. If no other replica is known to be
+//! complete, this one keeps all of its intact batches instead.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -113,7 +113,7 @@ impl Reconcile {
     }
 
     /// Reopens a damaged log once the image shows it as lost, and either another broker leads or no other replica
-    /// that was last in sync is intact.
+    /// is known to be complete.
     pub(crate) fn reopen_damaged(&mut self, image: &MetadataImage, topic: &Topic, index: PartitionIndex) {
         let key = (topic.id, index);
         let Some(registered) = topic.partition(index).filter(|_| self.is_unopened(key, OpenFailure::Damaged))
@@ -147,8 +147,9 @@ fn next_step(
     is_registered: impl Fn(NodeId) -> bool,
 ) -> Option<OnDamage> {
     let counts = |id: &NodeId| registered.isr.contains(id) || registered.rare.elr.contains(id);
-    let is_intact =
-        |id: NodeId| registered.was_in_sync(id) && registered.directory(id) != Some(LOST_DIRECTORY);
+    // The last member of the ISR is Kafka's choice, and waits only for those that Kafka would elect too.
+    let is_better = |id| counts(&id) || (registered.is_complete(id) && !registered.isr.contains(&node));
+    let is_intact = |id: NodeId| is_better(id) && registered.directory(id) != Some(LOST_DIRECTORY);
     let others = registered.replicas.iter().any(|id| *id != node && is_intact(*id) && is_registered(*id));
     let is_reported = match registered.directory(node) {
         Some(directory) if has_directories => directory == LOST_DIRECTORY,
@@ -200,5 +201,15 @@ mod tests {
             "3 was unregistered"
         );
         assert_eq!(now(&registered(-1, &[1], &[], LOST_DIRECTORY)), Some(OnDamage::Bridge));
+
+        let beside = |isr: &[i32], unverified: &[i32]| {
+            let ids = |ids: &[i32]| ids.iter().map(|id| NodeId(*id)).collect();
+            let rare =
+                RareLists { last_in_sync: ids(&[1, 2]), unverified: ids(unverified), ..RareLists::default() };
+            now(&Registered { rare: rare.into(), ..registered(-1, isr, &[], LOST_DIRECTORY) })
+        };
+        assert_eq!(beside(&[], &[1]), None, "2 was killed, and has all");
+        assert_eq!(beside(&[], &[1, 2]), Some(OnDamage::Bridge), "2 may be empty");
+        assert_eq!(beside(&[1], &[1]), Some(OnDamage::Bridge), "without ELR, 2 may never return");
     }
 }

@@ -57,7 +57,8 @@ impl Cluster {
 
     fn start_after(&mut self, end: End, ids: &[i32]) {
         for &id in ids {
-            let (epoch, none) = (self.epoch(id), BrokerEpoch(-1));
+            let epoch = self.epoch(id);
+            let none = BrokerEpoch(-1);
             let (previous_epoch, killed_epoch) = match end {
                 End::Clean => (epoch, none),
                 End::Killed => (none, epoch),
@@ -236,15 +237,18 @@ fn an_elr_that_release_1_0_has_written_is_understood() {
     chronik_metadata::machine::Machine::apply(cluster.leader.machine_mut(), &Change::versioned(record, 2));
     let mut cluster = cluster.succeeded(STEP_PARTITIONS);
     cluster.ask(ElectLeaderless { broker: NodeId(1) });
+    assert_eq!(cluster.partition("t", 0).leader, NodeId::NONE, "it is unverified");
+    cluster.ask(ElectLeaderless { broker: NodeId(3) });
     let partition = cluster.partition("t", 0);
-    assert_eq!(partition.leader, NodeId(3), "the others are unverified");
+    assert_eq!(partition.leader, NodeId(3));
     assert!(partition.rare.elr.is_empty(), "it commits alone");
 }
 
 #[test]
 fn a_lost_broker_is_fenced_once_the_others_have_answered_or_are_lost_too() {
     let cluster = cluster(&[1, 2, 3], "2", true);
-    let (state, epoch) = (cluster.state(), |id| cluster.epoch(id));
+    let state = cluster.state();
+    let epoch = |id| cluster.epoch(id);
     let fenced = |sessions: &mut Sessions, now_ms| -> Vec<i32> {
         sessions.to_fence(state, NodeId(9), 1500, Millis(now_ms)).iter().map(|(id, _)| id.0).collect()
     };
@@ -257,7 +261,9 @@ fn a_lost_broker_is_fenced_once_the_others_have_answered_or_are_lost_too() {
     assert!(fenced(&mut unheard, 1499).is_empty(), "the fetch may be that of a new process");
     assert_eq!(fenced(&mut unheard, 1500), [1, 3]);
 
-    [2, 3].into_iter().for_each(|id| sessions.heard(NodeId(id), epoch(id), Offset(1), Millis(100)));
+    for id in [2, 3] {
+        sessions.heard(NodeId(id), epoch(id), Offset(1), Millis(100));
+    }
     assert!(fenced(&mut sessions, 200).is_empty());
     sessions.answer_roll_call(NodeId(2), Millis(201));
     assert!(fenced(&mut sessions, 5000).is_empty());
@@ -294,4 +300,20 @@ fn a_stale_replica_does_not_outrank_members_that_show_no_loss() {
         cluster.start_after(End::Killed, members);
         assert_eq!(cluster.report(0, &[stale, (3, 5, 100), (2, 5, 100)]), 2);
     }
+}
+
+#[test]
+fn an_elr_from_before_the_feature_was_switched_off_is_cleared() {
+    let mut cluster = cluster(&[1, 2, 3], "3", false);
+    let record = PartitionChangeRecord {
+        topic_id: cluster.state().topic_id("t").unwrap(),
+        partition_id: PartitionIndex(0),
+        isr: Some(nodes(&[1, 3])),
+        eligible_leader_replicas: Some(nodes(&[2])),
+        ..Default::default()
+    };
+    chronik_metadata::machine::Machine::apply(cluster.leader.machine_mut(), &Change::versioned(record, 2));
+    let mut cluster = cluster.succeeded(STEP_PARTITIONS);
+    cluster.fence(3);
+    assert!(!cluster.partition("t", 0).was_in_sync(NodeId(2)));
 }

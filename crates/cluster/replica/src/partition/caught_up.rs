@@ -28,7 +28,7 @@ pub fn persist_epochs(mut logs: Vec<(Arc<Partition>, CaughtUp)>) {
         }
         for (partition, caught_up) in here {
             let mut state = partition.state.lock();
-            state.recorded_epoch = state.recorded_epoch.max(caught_up.epoch);
+            state.is_epoch_recorded |= caught_up.epoch == state.leader_epoch;
             state.advance();
         }
     }
@@ -65,13 +65,13 @@ impl Partition {
 impl State {
     /// Whether neither a batch nor a record shows that a follower's log has reached the leader's epoch.
     pub(super) fn awaits_epoch_start(&self, log: &Log) -> bool {
-        self.recorded_epoch < self.leader_epoch && last_epoch(log) < self.leader_epoch
+        !self.is_epoch_recorded && last_epoch(log) < self.leader_epoch
     }
 
     pub(super) fn unrecorded_epoch(&self) -> Option<CaughtUp> {
         let Role::Leader(leading) = &self.role else { return None };
         let is_needed = leading.epoch_start > Offset::ZERO && !leading.others.is_empty();
-        (self.recorded_epoch < self.leader_epoch && is_needed)
+        (!self.is_epoch_recorded && is_needed)
             .then_some(CaughtUp { epoch: self.leader_epoch, epoch_start: leading.epoch_start })
     }
 }

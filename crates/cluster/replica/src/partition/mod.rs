@@ -97,8 +97,8 @@ struct State {
     leader_epoch: LeaderEpoch,
     partition_epoch: PartitionEpoch,
     high_watermark: Offset,
-    /// The last leader epoch in which the log is recorded, in this run, to have caught up.
-    recorded_epoch: LeaderEpoch,
+    /// Whether the log is recorded, in this run, to have caught up in `leader_epoch`.
+    is_epoch_recorded: bool,
     /// Whether the replica has been in the ISR of a leader since the log was opened.
     was_in_isr: bool,
     /// Whether a truncation is being prepared. No fetched records are appended until it is done or cancelled.
@@ -177,7 +177,7 @@ impl Partition {
             leader_epoch: LeaderEpoch::NONE,
             partition_epoch: PartitionEpoch(-1),
             high_watermark,
-            recorded_epoch: LeaderEpoch::NONE,
+            is_epoch_recorded: false,
             was_in_isr: false,
             is_truncating: false,
             sync: Sync::Idle,
@@ -500,6 +500,7 @@ impl State {
             self.end_truncation(self.leader_epoch);
             self.abandon_second_copy();
         }
+        self.is_epoch_recorded &= self.leader_epoch == epoch;
         self.leader_epoch = epoch;
     }
 

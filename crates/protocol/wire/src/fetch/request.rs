@@ -195,7 +195,7 @@ fn partition(body: &mut Reader, version: i16) -> Result<FetchPartition, DecodeEr
             1 if version >= 18 => partition.high_watermark = Offset(body.i64("high watermark")?),
             STREAM_TAG if version >= STREAM_VERSION => partition.sends_ahead = body.bool("sends ahead")?,
             EPOCH_START_TAG if version >= STREAM_VERSION => {
-                partition.awaits_epoch_start = body.bool("awaits epoch start")?
+                partition.awaits_epoch_start = body.bool("awaits epoch start")?;
             }
             _ => return Ok(false),
         }

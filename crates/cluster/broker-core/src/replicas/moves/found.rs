@@ -46,12 +46,14 @@ impl Reconcile {
             let topic = image.state.topic(id);
             let registered = topic.and_then(|topic| topic.partition(index));
             let registered = registered.filter(|registered| registered.replicas.contains(&self.node));
-            for found in futures {
-                let is_named = topic.is_some_and(|topic| topic.name == found.name.topic);
-                let Some(registered) = registered.filter(|_| is_named) else {
+            for mut found in futures {
+                // The folder's name has only the beginning of a long topic name.
+                let named = topic.filter(|topic| topic.name.starts_with(&*found.name.topic));
+                let Some((registered, topic)) = registered.zip(named) else {
                     self.discard_future(found);
                     continue;
                 };
+                found.name.topic = topic.name.clone();
                 let is_assigned = registered.directory(self.node) == Some(self.dirs[found.log.dir].data.id);
                 if !(is_assigned && !self.unclaimed.contains_key(&found.name) && self.promote(&found)) {
                     self.futures.push(found);

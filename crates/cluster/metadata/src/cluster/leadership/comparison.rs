@@ -111,6 +111,10 @@ pub(crate) fn compare(
         let is_needed = match answer {
             Answer::Due => is_member(id) || !is_reliable,
             Answer::Missing => rules.compares && !is_settled && !planted!(CompareWithoutWaiting),
+            // A damaged log is opened with what is left of it once no other is complete.
+            Answer::Lost => {
+                members.verified == 0 && context.state.broker(id).is_some_and(|it| it.is_active())
+            }
             _ => false,
         };
         is_needed && context.reports.awaits(round, id)
@@ -156,8 +160,10 @@ fn is_safe(context: &Context<'_>, rules: &Rules, partition: &Partition, members:
     let may_guess = !rules.compares || rules.commit_size().min(members.all) == 1;
     let kafka_elects =
         partition.replicas.iter().any(|id| partition.awaits(*id) && may_lead(context, partition, *id));
+    // Where any one disk may be the only intact one, that may be the one that is offline.
+    let has_seen_all = members.have_all_answered() && (members.offline == 0 || rules.commit_size() > 1);
     let is_enough = members.certain > 0
-        || (members.have_all_answered() && has_intact_log)
+        || (has_seen_all && has_intact_log)
         || (rules.elr && members.verified >= rules.min_isr.max(2));
     (kafka_elects && (has_intact_log || may_guess)) || (is_enough && !planted!(AwaitKafkasChoice))
 }

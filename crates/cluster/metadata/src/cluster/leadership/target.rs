@@ -142,6 +142,10 @@ impl<'a> Target<'a> {
         self.raise_epoch(rules, &mut record);
         if rules.elr {
             self.record_elr(&mut record);
+        } else if !self.isr.is_empty() {
+            // These are left from before the feature was switched off, and nothing keeps them true.
+            record.eligible_leader_replicas = (!self.partition.rare.elr.is_empty()).then(Vec::new);
+            record.last_known_elr = (!self.partition.rare.last_known_elr.is_empty()).then(Vec::new);
         }
         self.record_assignment(rules, &mut record);
         if self.recovering != self.partition.recovering && record.leader_recovery_state == NO_RECOVERY_CHANGE

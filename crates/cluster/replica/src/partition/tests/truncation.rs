@@ -34,6 +34,7 @@ fn a_new_leader_begins_its_epoch_at_its_end() {
     assert_eq!((position.end, position.last_epoch), (Offset(2), LeaderEpoch(1)));
     assert_eq!(mark(&partition), 1);
     lead(&partition, 2, 2, &[1, 2]);
+    crate::partition::persist_epochs(vec![(Arc::clone(&partition), partition.unrecorded_epoch().unwrap())]);
     let offsets = partition.offsets().unwrap();
     assert_eq!((offsets.high_watermark, offsets.epoch_start), (Offset(1), Offset(2)));
     assert!(!fetch(&partition, 3, 2, 1, 0).unwrap(), "not in the leader's epoch yet");
