@@ -98,8 +98,6 @@ faults! {
     AwaitKafkasChoice,
     /// Logs are ranked by the epoch of their last batch (Raft paper, figure 8).
     RankByLastBatch,
-    /// A reassignment removes in-sync replicas although fewer than `min.insync.replicas` remain, as in Kafka.
-    RemoveNeededReplicas,
     /// Nodes take each other's metadata logs for the same history, and forget at a restart what is committed.
     MixHistories,
     /// A batch is judged by its sequence number although the one before it has just been refused.

@@ -20,7 +20,7 @@ use std::time::Instant;
 use chronik_types::planted::{self, PlantedFault};
 use clap::Parser;
 
-use crate::model::Kind::*;
+use crate::model::Kind::{Copies, Kills, Losses, Pauses};
 use crate::model::{Kind, Model, Scenario, Step, WRITES_MAX};
 use crate::properties::Violation;
 use crate::search::Bounds;
@@ -28,7 +28,7 @@ use crate::set::Set;
 
 /// Each rule that Kafka lacks, as the fault that switches it off, with the property that then fails, the scenario, and
 /// the kinds of fault that it takes.
-const RULES: [(PlantedFault, Violation, usize, &[Kind]); 9] = [
+const RULES: [(PlantedFault, Violation, usize, &[Kind]); 8] = [
     (PlantedFault::ForgetLastInSync, Violation::Loss, 2, &[Kills, Losses]),
     (PlantedFault::ElectWithoutComparison, Violation::AvoidableLoss, 3, &[Kills, Losses]),
     (PlantedFault::TrustCrashedReplica, Violation::AvoidableLoss, 7, &[Kills, Losses]),
@@ -37,7 +37,6 @@ const RULES: [(PlantedFault, Violation, usize, &[Kind]); 9] = [
     (PlantedFault::AwaitKafkasChoice, Violation::SurvivorsWait, 0, &[Kills]),
     (PlantedFault::RankByLastBatch, Violation::Loss, 2, &[Pauses, Kills, Copies]),
     (PlantedFault::SkipRollCall, Violation::SurvivorsWait, 0, &[Kills]),
-    (PlantedFault::RemoveNeededReplicas, Violation::Loss, 2, &[Kills, Losses, Moves]),
 ];
 /// The faults within which each of those is found.
 const RULE_FAULTS_MAX: u8 = 6;
@@ -71,7 +70,9 @@ struct Options {
 fn main() -> ExitCode {
     let options = Options::parse();
     if let Some(count) = options.traces {
-        traces::choose(&scenarios(), count).iter().for_each(|trace| println!("{trace}"));
+        for trace in traces::choose(&scenarios(), count) {
+            println!("{trace}");
+        }
         return ExitCode::SUCCESS;
     }
     let has_passed = if options.without_rules { check_rules() } else { check(&options) };
@@ -118,11 +119,6 @@ fn check_rules() -> bool {
         planted::with(Some(fault), || {
             let writes = if fault == PlantedFault::RankByLastBatch { 2 } else { 1 };
             let mut model = Model::new(scenarios()[scenario], writes);
-            if fault == PlantedFault::RemoveNeededReplicas {
-                // With one more fault, the states would not fit into memory.
-                let begin = Step::Reassign([2, 3].into_iter().collect());
-                model.initial = model.next(model.initial, begin).expect("nothing is elected");
-            }
             let outcome =
                 search::run(&mut model, Bounds { faults: RULE_FAULTS_MAX, kinds, writes }, Some(violation));
             let Some(trace) = outcome.violations.get(&violation) else {

@@ -334,7 +334,7 @@ impl Model {
                 self.ask(&mut state, Request::AssignDirectory(id))?;
             }
             Step::NewController { is_kafka } => {
-                (state.is_kafka, state.reported, state.waited) = (is_kafka, Set::EMPTY, 0)
+                (state.is_kafka, state.reported, state.waited) = (is_kafka, Set::EMPTY, 0);
             }
             Step::RecoverQuorum => self.ask(&mut state, Request::RecoverQuorum)?,
             Step::Unregister(id) => {

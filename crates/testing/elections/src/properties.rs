@@ -225,8 +225,8 @@ pub fn check_waiting(model: &mut Model, state: &State) -> Result<(), Violation> 
     let needed = now.min_in_sync().min(history.complete.len());
     let is_conflict = has_elr && !is_unclean && needed > 1 && (history.complete & reporting).len() < needed;
     // Kafka elects a broker that has stopped cleanly even if it returns without its log.
-    let has_its_log = |id: &Id| is_unclean || !history.misleading.has(*id);
-    if history.under_kafka.choice(now.may_lead(), is_unclean).filter(has_its_log).is_some() && !is_conflict {
+    let has_its_log = |id: Id| is_unclean || !history.misleading.has(id);
+    if history.under_kafka.choice(now.may_lead(), is_unclean).is_some_and(has_its_log) && !is_conflict {
         return Err(Violation::NoLeader);
     }
     let survivors = history.survivors & reporting;

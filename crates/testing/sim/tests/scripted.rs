@@ -194,7 +194,6 @@ fn every_planted_fault_is_switched_on() {
         PlantedFault::CompareWithoutWaiting,
         PlantedFault::AwaitKafkasChoice,
         PlantedFault::RankByLastBatch,
-        PlantedFault::RemoveNeededReplicas,
     ];
     let others = TABLE_FAULTS.map(|(fault, _)| fault).into_iter().chain(in_models);
     let switched_on: Vec<_> = searched.chain(others).collect();

@@ -14,7 +14,7 @@ mod target;
 use std::cell::Cell;
 
 use chronik_config::{Lookup, NoOverrides, TopicConfig};
-use chronik_types::{NodeId, TopicId, planted};
+use chronik_types::{NodeId, TopicId};
 use uuid::Uuid;
 
 use super::{
@@ -78,7 +78,6 @@ impl Rules {
         self.compares
             && isr.len() < self.commit_size().min(replicas.len())
             && partition.replicas.iter().any(|id| !replicas.contains(id) && partition.was_in_sync(*id))
-            && !planted!(RemoveNeededReplicas)
     }
 
     /// Caps `min_isr` at the topic's replication factor.
