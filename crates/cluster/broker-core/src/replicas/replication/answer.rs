@@ -150,7 +150,10 @@ impl Fetcher {
 
     /// Has a round record that a log, which agrees with its leader's, has reached the start of that leader's epoch.
     fn note_epoch_start(&mut self, key: Key, epoch_start: Offset, round: &mut Round) {
-        let Some(one) = self.followed.get(&key).filter(|_| epoch_start > Offset::ZERO) else { return };
+        if epoch_start <= Offset::ZERO {
+            return;
+        }
+        let Some(one) = self.followed.get(&key) else { return };
         if one.partition.received(one.epoch).is_some_and(|position| position.end >= epoch_start) {
             round.caught_up.push((Arc::clone(&one.partition), CaughtUp { epoch: one.epoch, epoch_start }));
             self.mark_due(key);

@@ -40,7 +40,8 @@ impl Fetcher {
         );
         self.replicas.cluster.tasks.spawn(async move {
             let filled = replicas.dirs[at].data.filled.next();
-            if unless(ended.over(), filled.over()).await.is_none() {
+            let is_disk_full = unless(ended.over(), filled.over()).await.is_none();
+            if is_disk_full {
                 // The other logs need the space, and a full directory fetches nothing.
                 let env = &replicas.cluster.env;
                 blocking::run(&**env, move || partition.abandon_second_copy()).await;

@@ -183,7 +183,7 @@ fn answer(context: &Context<'_>, partition: &Partition, round: Option<&Round>, i
     let is_excluded = || {
         partition.rare.awaits_recovery && context.state.recovery().is_some_and(|it| it.excluded.contains(&id))
     };
-    let report = round.and_then(|round| round.report_of(broker)).filter(|_| broker.is_active());
+    let report = if broker.is_active() { round.and_then(|round| round.report_of(broker)) } else { None };
     match (report, partition.directory(id)) {
         (Some(LogReport { end: Some(end), was_in_isr, .. }), _) if is_online => {
             Answer::Log { end, was_in_isr }

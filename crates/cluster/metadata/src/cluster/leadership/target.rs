@@ -79,7 +79,9 @@ impl<'a> Target<'a> {
 
     /// Notes that a replica may have lost records.
     pub(crate) fn unverified(mut self, node: NodeId) -> Self {
-        self.unverified = Some(node).filter(|_| !planted!(TrustCrashedReplica));
+        if !planted!(TrustCrashedReplica) {
+            self.unverified = Some(node);
+        }
         self
     }
 
@@ -241,7 +243,7 @@ impl<'a> Target<'a> {
         let eligible = if self.isr.is_empty() { &self.elr } else { &self.isr };
         let is_verified =
             |node| self.unverified != Some(node) && !self.partition.rare.unverified.contains(&node);
-        let preferred = self.replicas.first().filter(|_| self.preferred_first);
+        let preferred = if self.preferred_first { self.replicas.first() } else { None };
         let leads = Some(&self.partition.leader).filter(|node| self.replicas.contains(node));
         let mut in_order = preferred.into_iter().chain(leads).chain(self.replicas.iter()).copied();
         let clean = in_order

@@ -142,7 +142,7 @@ impl Partition {
             return None;
         }
         let mut having = self.replicas.iter().copied().filter(|id| self.was_in_sync(*id));
-        let last = having.next().filter(|_| having.next().is_none())?;
+        let (Some(last), None) = (having.next(), having.next()) else { return None };
         let mut after = self.clone();
         after.merge(change);
         let is_real = |directory: &Uuid| *directory >= RESERVED_DIRECTORIES;
