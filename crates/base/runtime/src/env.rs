@@ -102,9 +102,8 @@ pub trait Link: Send {
 #[error("{stage}: {reason}")]
 pub struct ConnectionError {
     pub stage: Stage,
-    /// The peer's host answered that no process listens: refused, reset or closed, as for a process that was
-    /// killed. Otherwise (no route, a timeout) the peer's state is unknown.
-    pub gone: bool,
+    /// `None` if the other side has not answered, as with a timeout or a missing route.
+    pub hangup: Option<Hangup>,
     /// A description of the error.
     pub reason: String,
 }
@@ -112,13 +111,22 @@ pub struct ConnectionError {
 impl ConnectionError {
     /// Creates an error that does not tell whether the peer is running.
     pub fn new(stage: Stage, reason: impl ToString) -> ConnectionError {
-        ConnectionError { stage, gone: false, reason: reason.to_string() }
+        ConnectionError { stage, hangup: None, reason: reason.to_string() }
     }
 
-    /// Creates the error for a peer whose process is gone.
-    pub fn gone(stage: Stage, reason: impl ToString) -> ConnectionError {
-        ConnectionError { gone: true, ..ConnectionError::new(stage, reason) }
+    /// Creates the error for a connection that the other side has refused or ended.
+    pub fn hung_up(stage: Stage, hangup: Hangup, reason: impl ToString) -> ConnectionError {
+        ConnectionError { hangup: Some(hangup), ..ConnectionError::new(stage, reason) }
     }
+}
+
+/// How the other side has refused or ended a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Hangup {
+    /// In order, with a FIN. When a process ends, its host closes the idle connections like this.
+    Closed,
+    /// With a reset or a refusal, which a firewall can send too.
+    Reset,
 }
 
 /// What a connection was doing when it failed.

@@ -89,6 +89,6 @@ impl CallError {
 
     /// Whether the peer's host answered that no process listens.
     pub fn is_gone(&self) -> bool {
-        matches!(self, CallError::Broken(broken) if broken.gone)
+        matches!(self, CallError::Broken(broken) if broken.hangup.is_some())
     }
 }

@@ -165,8 +165,10 @@ impl Link for Session {
     fn poll_receive(&mut self, cx: &mut Context<'_>) -> Poll<Result<Bytes, ConnectionError>> {
         loop {
             // A peer closes the connection after rejecting a login, so that does not mean that it is down.
-            let frame = ready!(self.link.poll_receive(cx))
-                .map_err(|error| ConnectionError { gone: error.gone && self.login.is_none(), ..error })?;
+            let frame = ready!(self.link.poll_receive(cx)).map_err(|error| ConnectionError {
+                hangup: if self.login.is_some() { None } else { error.hangup },
+                ..error
+            })?;
             if correlation_id(&frame) != Some(CORRELATION_ID) {
                 return Poll::Ready(Ok(frame));
             }

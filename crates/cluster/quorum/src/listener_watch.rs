@@ -2,8 +2,9 @@
 //!
 //! A refused connection alone proves nothing: controllers need not be able to reach brokers, and an advertised address
 //! may lead to a firewall or to another process. So every voter keeps a connection to each broker open, and a listener
-//! counts as [`Listener::Closed`] only if such a connection has just ended and the next one is refused. A listener
-//! without TLS must also have confirmed the cluster id and the node id. `liveness.rs` draws the conclusions.
+//! counts as [`Listener::Closed`] only if the broker's host has just closed such a connection in order, and the next one
+//! is refused. A reset does not count, since a firewall sends those too. A listener without TLS must also have confirmed
+//! the cluster id and the node id. `liveness.rs` draws the conclusions.
 
 use std::collections::BTreeMap;
 use std::future::{Future, poll_fn};
@@ -14,7 +15,7 @@ use chronik_config::SecurityProtocol;
 use chronik_metadata::cluster::Broker;
 use chronik_metadata::records::EndpointRecord;
 use chronik_runtime::backoff::Backoff;
-use chronik_runtime::env::{ConnectionError, Destination, Env, Link, Stage, Task};
+use chronik_runtime::env::{ConnectionError, Destination, Env, Hangup, Link, Stage, Task};
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::unless;
 use chronik_types::{BrokerEpoch, ErrorCode, NodeId};
@@ -38,7 +39,7 @@ const IDENTIFYING_VERSION: i16 = 5;
 pub(super) enum Listener {
     /// It accepts connections, or refuses them for a reason that is unknown.
     Unsuspected,
-    /// It ended a connection at this time, and has refused the next one.
+    /// It closed a connection at this time, and has refused the next one.
     Closed(Duration),
 }
 
@@ -107,7 +108,6 @@ impl Quorum {
             let mut state = this.lock();
             let Some(watch) = state.listeners.0.get_mut(&(id, epoch)) else { return };
             if std::mem::replace(&mut watch.listener, listener) != listener {
-                this.later(state.death_delay(), |this, state| this.fence_expired(state));
                 this.fence_expired(&mut state);
                 this.settle(state);
             }
@@ -166,34 +166,34 @@ async fn watch<Opening: Future<Output = Result<Box<dyn Link>, ConnectionError>>>
     loop {
         let exit_at = ended_at.filter(|at| now() < *at + EXIT_MAX);
         let opened = unless(open(turn), sleep(timeout.fail())).await;
-        let is_refused = matches!(&opened, Some(Err(error)) if error.gone && error.stage == Stage::Connect);
-        if let Some(Ok(link)) = opened {
+        let is_refused =
+            matches!(&opened, Some(Err(error)) if error.hangup.is_some() && error.stage == Stage::Connect);
+        let end = if let Some(Ok(link)) = opened {
             is_closed = false;
             timeout.reset();
             report(Listener::Unsuspected);
             let wait = if exit_at.is_some() { pause.fail() } else { PAUSE.after(u32::MAX) };
             let link = held.insert(link);
-            if unless(poll_fn(|cx| link.poll_receive(cx)), sleep(wait)).await.is_none() {
-                continue;
-            }
+            let Some(end) = unless(poll_fn(|cx| link.poll_receive(cx)), sleep(wait)).await else { continue };
             held = None;
+            Some(end)
         } else {
             if is_refused && !is_closed {
                 is_closed = exit_at.is_some();
                 report(exit_at.map_or(Listener::Unsuspected, Listener::Closed));
             }
             // The end of the process may be on its way to the old connection.
-            let has_ended = match held.take() {
-                Some(mut link) => unless(poll_fn(|cx| link.poll_receive(cx)), sleep(OPENING_TIMEOUT.pause()))
-                    .await
-                    .is_some(),
-                None => false,
-            };
-            if !has_ended {
-                turn += usize::from(exit_at.is_none());
-                sleep(pause.fail()).await;
-                continue;
+            match held.take() {
+                Some(mut link) => {
+                    unless(poll_fn(|cx| link.poll_receive(cx)), sleep(OPENING_TIMEOUT.pause())).await
+                }
+                None => None,
             }
+        };
+        if !matches!(end, Some(Err(error)) if error.hangup == Some(Hangup::Closed)) {
+            turn += usize::from(exit_at.is_none());
+            sleep(pause.fail()).await;
+            continue;
         }
         if ended_at.replace(now()).is_some_and(|before| now() < before + EXIT_MAX) {
             sleep(pause.fail()).await;
@@ -216,14 +216,14 @@ mod tests {
     use super::*;
 
     /// A connection that ends when it has been waited on so many times.
-    struct EndsAfter(u32);
+    struct EndsAfter(u32, Hangup);
 
     impl Link for EndsAfter {
         fn send(&mut self, _: Bytes) {}
 
         fn poll_receive(&mut self, _: &mut Context<'_>) -> Poll<Result<Bytes, ConnectionError>> {
             let Some(left) = self.0.checked_sub(1) else {
-                return Poll::Ready(Err(ConnectionError::gone(Stage::Transfer, "closed")));
+                return Poll::Ready(Err(ConnectionError::hung_up(Stage::Transfer, self.1, "ended")));
             };
             self.0 = left;
             Poll::Pending
@@ -239,16 +239,20 @@ mod tests {
                 clock.fetch_add(duration.as_millis() as u64, Ordering::Relaxed);
             })
         };
-        let link = |waits| -> Connecting { Box::pin(ready(Ok(Box::new(EndsAfter(waits)) as Box<dyn Link>))) };
+        let link = |waits, hangup| -> Connecting {
+            Box::pin(ready(Ok(Box::new(EndsAfter(waits, hangup)) as Box<dyn Link>)))
+        };
         let failure = |error| -> Connecting { Box::pin(ready(Err(error))) };
         let mut attempts = attempts.split(' ');
         let is_over = std::cell::Cell::new(false);
         let open = |_| match attempts.next() {
-            Some("ends") => link(0),
-            Some("ends-later") => link(1),
-            Some("stays") => link(u32::MAX),
-            Some("refused") => failure(ConnectionError::gone(Stage::Connect, "refused")),
-            Some("reset") => failure(ConnectionError::gone(Stage::Transfer, "reset")),
+            Some("ends") => link(0, Hangup::Closed),
+            Some("is-reset") => link(0, Hangup::Reset),
+            Some("is-reset-later") => link(1, Hangup::Reset),
+            Some("ends-later") => link(1, Hangup::Closed),
+            Some("stays") => link(u32::MAX, Hangup::Closed),
+            Some("refused") => failure(ConnectionError::hung_up(Stage::Connect, Hangup::Reset, "refused")),
+            Some("reset") => failure(ConnectionError::hung_up(Stage::Transfer, Hangup::Reset, "reset")),
             Some("stranger") => failure(ConnectionError::new(Stage::Parse, "another process")),
             silent => {
                 is_over.set(silent.is_none());
@@ -268,6 +272,7 @@ mod tests {
             "ends refused",
             "ends refused refused",
             "ends reset ends refused",
+            "ends is-reset refused",
             "ends silent stays refused",
             "ends-later refused refused",
             "refused stranger ends refused",
@@ -281,6 +286,8 @@ mod tests {
         for attempts in [
             "refused refused",
             "stranger refused",
+            "is-reset refused",
+            "is-reset-later refused refused",
             "stays refused refused",
             "ends reset reset",
             "ends refused stays",

@@ -19,9 +19,6 @@ use super::{Answer, Quorum, State};
 const CLOSED_MAX: Duration = Duration::from_secs(3);
 /// A living Chronik broker finds a new controller within this time, however short the failure timeout is.
 const FIRST_HEARTBEAT_MAX: Duration = Duration::from_millis(1500);
-/// How long a controller that is no broker gives a broker to connect again. A firewall may forbid its own connections,
-/// so that a reset looks like the end of the process.
-const RECONNECT_MAX: Duration = Duration::from_millis(50);
 
 /// Whether a registering process has a log directory or an address of the registered one, and so has taken its place.
 /// Otherwise it may be a second process with the same node id.
@@ -39,23 +36,13 @@ impl ActiveController {
         self.detached.contains(&(id, epoch)) || self.sessions.metadata_offset(id) == Some(Offset::NONE)
     }
 
-    /// Ends the sessions of the brokers whose listeners have been closed for at least `delay`, and that may be dead.
-    fn end_dead_sessions(&mut self, listeners: &ListenerWatches, now: Duration, delay: Duration) {
+    /// Ends the sessions of the brokers whose listeners have just closed, and that may be dead.
+    fn end_dead_sessions(&mut self, listeners: &ListenerWatches, now: Duration) {
         for (id, epoch, at) in listeners.closed() {
-            if (at + delay..at + CLOSED_MAX).contains(&now)
-                && self.may_be_dead(id, epoch)
-                && self.sessions.lost(id, epoch)
-            {
+            if now < at + CLOSED_MAX && self.may_be_dead(id, epoch) && self.sessions.lost(id, epoch) {
                 tracing::info!(broker = %id, %epoch, "a broker's process is gone");
             }
         }
-    }
-}
-
-impl State {
-    /// Returns how long after the closing of its listener a broker can be taken for dead.
-    pub(super) fn death_delay(&self) -> Duration {
-        if self.controller_options.is_combined { Duration::ZERO } else { RECONNECT_MAX }
     }
 }
 
@@ -84,9 +71,8 @@ impl Quorum {
 
     /// Fences the brokers whose sessions are over.
     pub(super) fn fence_expired(&self, state: &mut State) {
-        let delay = state.death_delay();
         if let Some(controlling) = &mut state.controlling {
-            controlling.end_dead_sessions(&state.listeners, self.env.elapsed(), delay);
+            controlling.end_dead_sessions(&state.listeners, self.env.elapsed());
         }
         if state.is_waiting_for_disk() {
             // The fencing record could not be written. The sessions stay expired, so this is retried later.

@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_runtime::env::{ConnectionError, Link, Stage};
+use chronik_runtime::env::{ConnectionError, Hangup, Link, Stage};
 use chronik_wire::frame::Splitter;
 use socket2::SockRef;
 use tokio::net::{TcpSocket, TcpStream};
@@ -88,11 +88,11 @@ pub(crate) fn limited(
 
 /// Converts the error of a socket. A process that exits resets its connections.
 pub fn broken(stage: Stage, error: &io::Error) -> ConnectionError {
-    let gone = matches!(
+    let is_reset = matches!(
         error.kind(),
         ErrorKind::ConnectionRefused | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe
     );
-    ConnectionError { stage, gone, reason: error.to_string() }
+    ConnectionError { stage, hangup: is_reset.then_some(Hangup::Reset), reason: error.to_string() }
 }
 
 struct Socket<T> {
@@ -142,7 +142,11 @@ impl<T: Transport + Send> Link for Socket<T> {
                 meter.note_read(count, self.transport.socket());
             }
             if count == 0 {
-                return Poll::Ready(Err(ConnectionError::gone(Stage::Transfer, "closed by the peer")));
+                return Poll::Ready(Err(ConnectionError::hung_up(
+                    Stage::Transfer,
+                    Hangup::Closed,
+                    "closed by the peer",
+                )));
             }
         }
     }

@@ -12,7 +12,7 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_runtime::env::{Connecting, ConnectionError, Link, Stage};
+use chronik_runtime::env::{Connecting, ConnectionError, Hangup, Link, Stage};
 
 use crate::world::{CLIENTS, Life, World};
 
@@ -287,7 +287,7 @@ impl Network {
             self.world.sleep(life, way).await;
             return socket.ok_or_else(|| ConnectionError {
                 stage: Stage::Connect,
-                gone: true,
+                hangup: Some(Hangup::Reset),
                 reason: format!("{to}:{port} refuses the connection"),
             });
         }
@@ -353,11 +353,11 @@ impl Network {
                 let item = wire.pipes[side].items.pop_front();
                 if !wire.arrive(1 - side, item.and_then(|item| item.frame)) {
                     // The receiving end is closed, so its host answers with a reset.
-                    wire.ends[side].break_off(true, "reset by the peer's host");
+                    wire.ends[side].break_off(Some(Hangup::Reset), "reset by the peer's host");
                     wire.pipes[side].items.clear();
                 }
             } else if now.saturating_sub(first.sent) > UNACKNOWLEDGED_MAX {
-                wire.ends[side].break_off(false, "what was sent is not acknowledged");
+                wire.ends[side].break_off(None, "what was sent is not acknowledged");
                 wire.pipes[side].items.clear();
             } else {
                 first.at = now + RETRANSMISSION;
@@ -398,7 +398,7 @@ impl State {
         if let Some(wire) = self.wires.get_mut(&id) {
             for side in [0, 1] {
                 wire.pipes[side].items.clear();
-                wire.ends[side].break_off(true, "reset on the way");
+                wire.ends[side].break_off(Some(Hangup::Reset), "reset on the way");
             }
             self.remove_if_done(id);
         }
@@ -419,7 +419,7 @@ impl Wire {
     fn arrive(&mut self, side: usize, frame: Option<Bytes>) -> bool {
         let end = &mut self.ends[side];
         match frame {
-            None => end.break_off(true, "closed by the peer"),
+            None => end.break_off(Some(Hangup::Closed), "closed by the peer"),
             Some(_) if !end.is_open || end.broken.is_some() => return false,
             Some(frame) => {
                 end.inbox.push_back(frame);
@@ -431,10 +431,10 @@ impl Wire {
 }
 
 impl End {
-    fn break_off(&mut self, gone: bool, reason: &str) {
+    fn break_off(&mut self, hangup: Option<Hangup>, reason: &str) {
         self.broken.get_or_insert_with(|| ConnectionError {
             stage: Stage::Transfer,
-            gone,
+            hangup,
             reason: reason.to_owned(),
         });
         self.waker.take().into_iter().for_each(Waker::wake);
@@ -462,7 +462,7 @@ impl Link for Socket {
     fn poll_receive(&mut self, cx: &mut std::task::Context<'_>) -> Poll<Result<Bytes, ConnectionError>> {
         let mut state = self.network.lock();
         let Some(wire) = state.wires.get_mut(&self.wire) else {
-            return Poll::Ready(Err(ConnectionError::gone(Stage::Transfer, "closed")));
+            return Poll::Ready(Err(ConnectionError::hung_up(Stage::Transfer, Hangup::Reset, "closed")));
         };
         let end = &mut wire.ends[self.side];
         if let Some(frame) = end.inbox.pop_front() {

@@ -53,7 +53,7 @@ impl Env for Now {
     }
     fn spawn(&self, _task: OwnedTask) {}
     fn connect(&self, _host: &str, _port: u16, _: Destination) -> Connecting {
-        Box::pin(std::future::ready(Err(ConnectionError::gone(Stage::Connect, "alone"))))
+        Box::pin(std::future::ready(Err(ConnectionError::new(Stage::Connect, "alone"))))
     }
     fn block(&self, _urgency: Urgency, work: Blocking) {
         work();

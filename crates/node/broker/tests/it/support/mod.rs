@@ -23,8 +23,8 @@ use chronik_config::NodeConfig;
 use chronik_fakes::disk::MemoryDisk;
 use chronik_runtime::audit::{Act, AuditEvent};
 use chronik_runtime::env::{
-    Blocking, Connecting, ConnectionError, Destination, Env, OwnedTask, Post, PostError, Posting, Reading,
-    Stage, Task, Urgency,
+    Blocking, Connecting, ConnectionError, Destination, Env, Hangup, OwnedTask, Post, PostError, Posting,
+    Reading, Stage, Task, Urgency,
 };
 use chronik_types::Millis;
 use chronik_wire::Listener;
@@ -167,7 +167,7 @@ impl Env for TestEnv {
 
     fn connect(&self, host: &str, port: u16, _: Destination) -> Connecting {
         let reason = format!("nobody listens at {host}:{port} in this test");
-        Box::pin(std::future::ready(Err(ConnectionError { stage: Stage::Connect, gone: true, reason })))
+        Box::pin(std::future::ready(Err(ConnectionError::hung_up(Stage::Connect, Hangup::Reset, reason))))
     }
 
     fn post(&self, post: &Post<'_>) -> Posting {
