@@ -141,21 +141,22 @@ def chronik_binary(is_release=True):
 
 
 @functools.cache
+def _program(variable, package):
+    """Returns the path in the environment variable, or builds the package's program in the dev profile."""
+    if os.environ.get(variable):
+        return pathlib.Path(os.environ[variable]).resolve()
+    subprocess.run(["cargo", "build", "--quiet", "--package", package], cwd=ROOT, check=True)
+    return pathlib.Path(_cargo_metadata(ROOT, "--no-deps")["target_directory"]) / "debug" / package
+
+
 def operator():
-    """Returns CHRONIK_OPERATOR_BIN, or builds the operator at random in the dev profile."""
-    if os.environ.get("CHRONIK_OPERATOR_BIN"):
-        return pathlib.Path(os.environ["CHRONIK_OPERATOR_BIN"]).resolve()
-    subprocess.run(["cargo", "build", "--quiet", "--package", "chronik-sim-operator"], cwd=ROOT, check=True)
-    return pathlib.Path(_cargo_metadata(ROOT, "--no-deps")["target_directory"]) / "debug/chronik-sim-operator"
+    """Returns the operator at random."""
+    return _program("CHRONIK_OPERATOR_BIN", "chronik-sim-operator")
 
 
-@functools.cache
 def elections():
-    """Returns CHRONIK_ELECTIONS_BIN, or builds the model checker of elections in the dev profile."""
-    if os.environ.get("CHRONIK_ELECTIONS_BIN"):
-        return pathlib.Path(os.environ["CHRONIK_ELECTIONS_BIN"]).resolve()
-    subprocess.run(["cargo", "build", "--quiet", "--package", "chronik-elections"], cwd=ROOT, check=True)
-    return pathlib.Path(_cargo_metadata(ROOT, "--no-deps")["target_directory"]) / "debug/chronik-elections"
+    """Returns the model checker of elections."""
+    return _program("CHRONIK_ELECTIONS_BIN", "chronik-elections")
 
 
 @functools.cache
