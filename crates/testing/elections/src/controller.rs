@@ -57,6 +57,7 @@ pub struct Reports {
     pub logs: [Rank; 4],
     /// See [`crate::model::State::were_in_isr`].
     pub were_in_isr: Set,
+    pub damaged: Set,
     /// The brokers that were heard within the last session timeout.
     pub running: Set,
     /// 0 at the first report, 1 a session timeout later, and 2 after five of them.
@@ -245,12 +246,13 @@ impl Controller {
                 leader_epoch: LEADER_EPOCH,
                 end,
                 was_in_isr: reports.were_in_isr.has(id),
+                is_damaged: reports.damaged.has(id),
             };
             let report = Some(report).filter(|_| !self.scenario.kafka_brokers.has(id));
             machine.note_heard(node(id), Millis(0), report.as_slice());
         }
         let waited_ms = [0, 1, 5][reports.waited as usize] * SESSION_MS;
-        for time in (0..=waited_ms).step_by(SESSION_MS as usize / 2) {
+        for time in (0..=waited_ms).step_by(SESSION_MS as usize / 4) {
             reports.running.iter().for_each(|id| drop(machine.note_heard(node(id), Millis(time), &[])));
         }
     }

@@ -72,6 +72,8 @@ pub struct State {
     pub stopped: Set,
     /// The brokers whose present process has been in the ISR of a leader.
     pub were_in_isr: Set,
+    /// The brokers whose logs have lost their first record, and stay closed until the partition has a leader.
+    pub damaged: Set,
     /// See [`Reports`].
     pub reported: Set,
     pub waited: u8,
@@ -92,6 +94,8 @@ pub enum Disk {
     /// All records, but no evidence of that, as with a weaker `flush.messages`.
     Unproven,
     LostTail,
+    /// The first record is unreadable, and the broker does not know that it was committed.
+    Damaged,
     /// A copy that was made while the broker ran. It shows no loss.
     OldCopy,
     /// It is replaced, or not mounted. The log is lost only when the broker creates another.
@@ -142,7 +146,7 @@ pub enum Kind {
     Kills,
     /// Clean stops
     Stops,
-    /// Lost tails and empty disks
+    /// Lost tails, damaged logs and empty disks
     Losses,
     /// Old copies of a disk
     Copies,
@@ -238,6 +242,9 @@ impl Model {
         for id in (replicas - state.running - now.active - now.without_directory).iter() {
             let has_tail = !state.stopped.has(id) && !state.logs[id as usize].records.is_empty();
             steps.extend(has_tail.then_some(Step::Start(id, Disk::LostTail)));
+            let has_records = !state.logs[id as usize].records.is_empty();
+            let finds_damage = has_records && !self.scenario.kafka_brokers.has(id) && !state.is_kafka;
+            steps.extend(finds_damage.then_some(Step::Start(id, Disk::Damaged)));
             steps.push(Step::Start(id, Disk::Empty));
             steps.extend(state.stopped.has(id).then_some(Step::Start(id, Disk::OneOfTwoEmpty)));
             steps.extend(now.registered.has(id).then_some(Step::Unregister(id)));
@@ -329,6 +336,7 @@ impl Model {
             Step::CopyDisk(id) => (state.copied, state.logs[0]) = (Some(id), state.logs[id as usize]),
             Step::CreateLog(id) => {
                 state.logs[id as usize] = Log::default();
+                state.damaged = state.damaged - Set::of(id);
                 state.history.lose(id);
                 state.reported = state.reported - Set::of(id);
                 self.ask(&mut state, Request::AssignDirectory(id))?;
@@ -352,6 +360,7 @@ impl Model {
             }
         }
         let after = self.metadata(&state);
+        open_damaged(&mut state, after);
         self.commit(&mut state, after);
         if after.leader.is_some() {
             state.were_in_isr = state.were_in_isr | (after.isr & state.serving());
@@ -392,10 +401,14 @@ impl Model {
         let before = state.logs[id as usize];
         let shorter = before.records - before.records.last().map(Set::of).unwrap_or_default();
         let (log, stop) = match disk {
+            Disk::Intact if state.damaged.has(id) => (before, Stop::Crashed),
             Disk::Intact if state.stopped.has(id) => (before, Stop::Clean),
             Disk::Intact => (before, Stop::Killed),
             Disk::Unproven => (before, Stop::Crashed),
             Disk::LostTail => (Log { records: shorter, epoch: last_epoch(state, shorter) }, Stop::Crashed),
+            Disk::Damaged => {
+                (Log { records: before.records.iter().skip(1).collect(), epoch: 0 }, Stop::Crashed)
+            }
             Disk::OldCopy => (std::mem::take(&mut state.logs[0]), Stop::Killed),
             Disk::Empty => (before, Stop::DiskReplaced),
             Disk::OneOfTwoEmpty => (before, Stop::DirectoryMissing),
@@ -403,7 +416,7 @@ impl Model {
         let stop =
             if stop == Stop::Killed && self.scenario.kafka_brokers.has(id) { Stop::Crashed } else { stop };
         state.copied = state.copied.filter(|_| disk != Disk::OldCopy);
-        if matches!(disk, Disk::LostTail | Disk::OldCopy) {
+        if matches!(disk, Disk::LostTail | Disk::Damaged | Disk::OldCopy) {
             state.history.lose(id);
         }
         state.history.restart(id, stop);
@@ -411,6 +424,11 @@ impl Model {
         state.waited = state.waited.min(1);
         state.were_in_isr = state.were_in_isr - Set::of(id);
         let own = Set::of(id);
+        match disk {
+            Disk::Damaged => state.damaged = state.damaged | own,
+            Disk::OldCopy => state.damaged = state.damaged - own,
+            _ => {}
+        }
         (state.running, state.opening) = (state.running | own, state.opening | own);
         (state.stopped, state.reported) = (state.stopped - own, state.reported - own);
         self.ask(state, Request::Register(id, stop))
@@ -475,6 +493,17 @@ fn end(state: &mut State, brokers: Set, is_clean: bool) {
     }
 }
 
+/// Once the partition has a leader, a damaged log is truncated at the damage, or keeps its intact records if it leads.
+fn open_damaged(state: &mut State, now: Metadata) {
+    state.damaged = state.damaged & now.replicas.set() & now.registered;
+    let Some(leader) = now.leader else { return };
+    for id in (state.damaged & (state.serving() - now.without_directory)).iter() {
+        let records = if id == leader { state.logs[id as usize].records } else { Set::EMPTY };
+        state.logs[id as usize] = Log { records, epoch: last_epoch(state, records) };
+        state.damaged = state.damaged - Set::of(id);
+    }
+}
+
 fn reports(state: &State) -> Reports {
     if state.is_kafka {
         return Reports::default();
@@ -484,12 +513,14 @@ fn reports(state: &State) -> Reports {
         let log = state.logs[id as usize];
         let epoch =
             if chronik_types::planted!(RankByLastBatch) { last_epoch(state, log.records) } else { log.epoch };
-        logs[id as usize] = Rank { epoch, ..log.rank() };
+        logs[id as usize] =
+            if state.damaged.has(id) { Rank { epoch: 0, end: 1 } } else { Rank { epoch, ..log.rank() } };
     }
     Reports {
         reported: state.reported,
         logs,
         were_in_isr: state.were_in_isr & state.reported,
+        damaged: state.damaged & state.reported,
         running: state.running,
         waited: state.waited,
     }

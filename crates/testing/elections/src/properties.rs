@@ -166,10 +166,13 @@ pub fn check_election(scenario: Scenario, state: &State, election: &Election) ->
     let opening = if is_awaited { state.opening & history.complete } else { Set::EMPTY };
     let running =
         (((state.running & after.active) | opening) & after.replicas.set()) - scenario.kafka_brokers;
-    // Beside a Kafka broker a log cannot show that it is newer than those of the last ISR.
-    let is_ranked =
-        (after.replicas.set() & scenario.kafka_brokers).is_empty() || !history.complete.has(leader);
+    // Beside a Kafka broker or a damaged log, a log cannot show that it is newer than those of the last ISR.
+    let unranked = (after.replicas.set() & scenario.kafka_brokers) | (state.damaged & history.complete);
+    let is_ranked = unranked.is_empty() || !history.complete.has(leader);
     let running = if is_ranked { running } else { running & history.complete };
+    // Nor can a replica that the controller does not know to be as recent as a damaged leader.
+    let is_complete_known = (scenario.has_elr || after.min_in_sync() == 1) && !history.is_after_unclean;
+    let running = if state.damaged.has(leader) && !is_complete_known { Set::EMPTY } else { running };
     let is_newer = |id: Id| holds_dropped(id) && log(id).rank() > log(leader).rank();
     fails_if(!scenario.kafka_brokers.has(leader) && running.iter().any(is_newer), Violation::AvoidableLoss)?;
     if election.is_forced() {
@@ -181,7 +184,10 @@ pub fn check_election(scenario: Scenario, state: &State, election: &Election) ->
     // A Kafka broker shows no log. If it was in sync, it is still a better guess than the first replica.
     let is_better_guess = (scenario.kafka_brokers & history.complete).has(leader)
         && history.under_kafka.choice(after.active, false).is_none();
-    let is_comparable = |id: &Id| !scenario.kafka_brokers.has(*id) && !is_better_guess;
+    // Kafka truncates a damaged log, and no replica can show that it has all that follows the damage.
+    let has_damage =
+        |id: Id| state.damaged.has(id) || (state.damaged.has(leader) && !history.complete.has(id));
+    let is_comparable = |id: &Id| !scenario.kafka_brokers.has(*id) && !is_better_guess && !has_damage(*id);
     fails_if(kafkas.filter(is_comparable).is_some_and(holds_dropped), Violation::FewerRecordsThanKafka)?;
     if scenario.is_unclean && !was_recovered {
         return fails_if(!history.has_stopped && !history.has_kafka_ruled, Violation::LossAfterPauses);

@@ -84,6 +84,7 @@ fn log_report(sent: &ReplicaLogEnd) -> LogReport {
         leader_epoch: sent.leader_epoch,
         end,
         was_in_isr: sent.was_in_isr,
+        is_damaged: sent.is_damaged,
     }
 }
 

@@ -80,14 +80,16 @@ impl Lifecycle {
         let report = |(topic, index, registered): Located<'_>| {
             let partition = self.replicas.partitions.get(topic.id, index);
             let end = partition.as_ref().and_then(|partition| partition.log_end());
+            let damaged_end = self.replicas.unserved.damaged_end((topic.id, index));
             ReplicaLogEnd {
                 topic_id: topic.id,
                 partition: index,
                 leader_epoch: registered.leader_epoch,
                 last_epoch: end.map_or(LeaderEpoch::NONE, |end| end.epoch),
-                end_offset: end.map_or(Offset::NONE, |end| end.offset),
+                end_offset: end.map(|end| end.offset).or(damaged_end).unwrap_or(Offset::NONE),
                 start_offset: end.map_or(Offset::ZERO, |end| end.start),
                 was_in_isr: partition.is_some_and(|partition| partition.was_in_isr()),
+                is_damaged: damaged_end.is_some(),
             }
         };
         let ends: Vec<_> =

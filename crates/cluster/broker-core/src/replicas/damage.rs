@@ -2,9 +2,9 @@
 //! the intact replicas would be truncated to its length.
 //!
 //! The log is first left closed and unchanged, and the broker reports the replica as lost ([`LOST_DIRECTORY`]). That
-//! removes it from the ISR and the eligible leader replicas before this broker may lead anything. Once the image shows
-//! that, the log is opened, truncated at the damage, and refetched from the leader. If no other replica is known to be
-//! complete, this one keeps all of its intact batches instead.
+//! removes it from the ISR and the eligible leader replicas before this broker may lead anything. The log is then opened
+//! when the partition has a leader. A follower's is truncated at the damage and fetched again. Without a leader it stands
+//! for election, and if it wins it keeps all of its intact batches. So only a log that has led can have a gap.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -66,11 +66,6 @@ pub(crate) fn watch(replicas: &Arc<Replicas>) {
 }
 
 impl Reconcile {
-    /// Whether the replica's log is closed for the reason `why`.
-    pub(super) fn is_unopened(&self, key: (TopicId, PartitionIndex), why: OpenFailure) -> bool {
-        self.unopened.get(&key).is_some_and(|unopened| unopened.why == why)
-    }
-
     /// Closes a log that was found damaged at offset `at` and reports it as lost, unless it is the only replica.
     pub(crate) fn close_damaged(&mut self, id: TopicId, index: PartitionIndex, at: Offset) {
         let Some(image) = self.image.clone() else { return };
@@ -86,7 +81,7 @@ impl Reconcile {
             "the log is damaged here: leadership moves away, and the log is copied again from the other replicas"
         );
         let checkpoint = LogCheckpoint { recovery_point: checkpoint.recovery_point.min(at), ..checkpoint };
-        self.keep_closed(&partition, &checkpoint, OpenFailure::Damaged);
+        self.keep_closed(&partition, &checkpoint, OpenFailure::Damaged(at));
     }
 
     /// Closes the log of a partition whose folder cannot be used. Another replica takes over, if there is one.
@@ -112,19 +107,26 @@ impl Reconcile {
         self.report_assignment(&image, topic, index, None);
     }
 
-    /// Reopens a damaged log once the image shows it as lost, and either another broker leads or no other replica
-    /// is known to be complete.
+    /// Takes the [next step](next_step) with a damaged log.
     pub(crate) fn reopen_damaged(&mut self, image: &MetadataImage, topic: &Topic, index: PartitionIndex) {
         let key = (topic.id, index);
-        let Some(registered) = topic.partition(index).filter(|_| self.is_unopened(key, OpenFailure::Damaged))
-        else {
+        let (Some(registered), Some(unopened)) = (topic.partition(index), self.unopened.get_mut(&key)) else {
             return;
         };
+        let (end, is_candidate) = match unopened.why {
+            OpenFailure::Damaged(at) => (at.next().max(unopened.found.high_watermark), false),
+            OpenFailure::DamagedCandidate(end) => (end, true),
+            _ => return,
+        };
         let has_directories = image.state.metadata_version().has_directories();
-        let Some(on_damage) =
-            next_step(registered, self.node, has_directories, |id| image.state.broker(id).is_some())
-        else {
-            return;
+        let is_registered = |id| image.state.broker(id).is_some();
+        let on_damage = match next_step(registered, self.node, is_candidate, has_directories, is_registered) {
+            Step::Wait => return,
+            Step::StandForElection => {
+                unopened.why = OpenFailure::DamagedCandidate(end);
+                return;
+            }
+            Step::Open(on_damage) => on_damage,
         };
         let Some(Unopened { name, found, .. }) = self.unopened.swap_remove(&key) else { return };
         let settings = self.settings_of(image, topic);
@@ -139,29 +141,34 @@ impl Reconcile {
     }
 }
 
-/// Decides how to open this node's damaged replica; `None` means wait.
+#[derive(Debug, PartialEq, Eq)]
+enum Step {
+    Wait,
+    StandForElection,
+    Open(OnDamage),
+}
+
+/// Decides what to do with this node's damaged replica. `is_candidate`: it stands for election already.
 fn next_step(
     registered: &Registered,
     node: NodeId,
+    is_candidate: bool,
     has_directories: bool,
     is_registered: impl Fn(NodeId) -> bool,
-) -> Option<OnDamage> {
-    let counts = |id: &NodeId| registered.isr.contains(id) || registered.rare.elr.contains(id);
-    // The last member of the ISR is Kafka's choice, and waits only for those that Kafka would elect too.
-    let is_better = |id| counts(&id) || (registered.is_complete(id) && !registered.isr.contains(&node));
-    let is_intact = |id: NodeId| is_better(id) && registered.directory(id) != Some(LOST_DIRECTORY);
-    let others = registered.replicas.iter().any(|id| *id != node && is_intact(*id) && is_registered(*id));
-    let is_reported = match registered.directory(node) {
-        Some(directory) if has_directories => directory == LOST_DIRECTORY,
-        _ => !counts(&node) || !others,
-    };
-    if !is_reported {
-        return None;
+) -> Step {
+    let is_eligible = |id: &NodeId| registered.isr.contains(id) || registered.rare.elr.contains(id);
+    let is_lost = |id: NodeId| registered.directory(id) == Some(LOST_DIRECTORY);
+    let is_intact = |id: &NodeId| *id != node && is_eligible(id) && !is_lost(*id) && is_registered(*id);
+    // Kafka's controller keeps a lost replica eligible, and would elect it without a comparison.
+    let could_displace_intact = is_eligible(&node) && registered.replicas.iter().any(is_intact);
+    let is_reported = is_candidate || if has_directories { is_lost(node) } else { !could_displace_intact };
+    match registered.leader {
+        _ if !is_reported => Step::Wait,
+        NodeId::NONE if could_displace_intact => Step::Wait,
+        NodeId::NONE => Step::StandForElection,
+        leader if leader == node => Step::Open(OnDamage::Bridge),
+        _ => Step::Open(OnDamage::Truncate),
     }
-    if registered.leader != NodeId::NONE && registered.leader != node {
-        return Some(OnDamage::Truncate);
-    }
-    (!others).then_some(OnDamage::Bridge)
 }
 
 #[cfg(test)]
@@ -189,27 +196,23 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_replica_waits_until_it_is_not_needed() {
-        let now = |registered: &Registered| next_step(registered, NodeId(1), true, |id| id != NodeId(3));
-        assert_eq!(now(&registered(2, &[1, 2, 3], &[], HERE)), None, "it may be elected");
-        assert_eq!(now(&registered(2, &[2, 3], &[], LOST_DIRECTORY)), Some(OnDamage::Truncate));
-        assert_eq!(now(&registered(-1, &[], &[2], LOST_DIRECTORY)), None, "2 has all, and will be back");
-        assert_eq!(now(&registered(-1, &[], &[], LOST_DIRECTORY)), Some(OnDamage::Bridge), "nobody has more");
-        assert_eq!(
-            now(&registered(-1, &[], &[3], LOST_DIRECTORY)),
-            Some(OnDamage::Bridge),
-            "3 was unregistered"
-        );
-        assert_eq!(now(&registered(-1, &[1], &[], LOST_DIRECTORY)), Some(OnDamage::Bridge));
-
-        let beside = |isr: &[i32], unverified: &[i32]| {
-            let ids = |ids: &[i32]| ids.iter().map(|id| NodeId(*id)).collect();
-            let rare =
-                RareLists { last_in_sync: ids(&[1, 2]), unverified: ids(unverified), ..RareLists::default() };
-            now(&Registered { rare: rare.into(), ..registered(-1, isr, &[], LOST_DIRECTORY) })
-        };
-        assert_eq!(beside(&[], &[1]), None, "2 was killed, and has all");
-        assert_eq!(beside(&[], &[1, 2]), Some(OnDamage::Bridge), "2 may be empty");
-        assert_eq!(beside(&[1], &[1]), Some(OnDamage::Bridge), "without ELR, 2 may never return");
+    fn a_damaged_log_is_opened_once_it_is_known_who_leads() {
+        let cases: [(_, &[_], &[_], _, _, _); 8] = [
+            // It may still be elected as an intact replica.
+            (2, &[1, 2, 3], &[], HERE, false, Step::Wait),
+            (2, &[2, 3], &[], LOST_DIRECTORY, false, Step::Open(OnDamage::Truncate)),
+            (-1, &[], &[2], LOST_DIRECTORY, false, Step::StandForElection),
+            (-1, &[1], &[], LOST_DIRECTORY, false, Step::StandForElection),
+            // Under Kafka's controller. Broker 3 is unregistered.
+            (-1, &[], &[1, 2], LOST_DIRECTORY, false, Step::Wait),
+            (-1, &[], &[1, 3], LOST_DIRECTORY, false, Step::StandForElection),
+            (1, &[1], &[], HERE, true, Step::Open(OnDamage::Bridge)),
+            (2, &[2], &[], HERE, true, Step::Open(OnDamage::Truncate)),
+        ];
+        for (leader, isr, elr, directory, is_candidate, step) in cases {
+            let registered = registered(leader, isr, elr, directory);
+            let next = next_step(&registered, NodeId(1), is_candidate, true, |id| id != NodeId(3));
+            assert_eq!(next, step, "{registered:?}");
+        }
     }
 }

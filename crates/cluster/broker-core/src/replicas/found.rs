@@ -79,8 +79,10 @@ pub(crate) enum OpenFailure {
     Obstructed,
     /// The disk is full, or the process has no file descriptors or memory left. Opening is retried.
     NoRoom,
-    /// The log has lost durable records, and must be refetched from other replicas (`damage.rs`).
-    Damaged,
+    /// The log has lost durable records at this offset, and must be refetched from other replicas (`damage.rs`).
+    Damaged(Offset),
+    /// Likewise, but the partition has no leader, so the log stands for election. One that reaches this offset wins.
+    DamagedCandidate(Offset),
     /// The topic uses tiered storage, and the broker has no object store (`offline.rs`).
     Tiered,
 }
@@ -167,9 +169,9 @@ fn finish_open(
             dir.data.note_room();
             Ok(log)
         }
-        Err(error @ LogError::Damaged { .. }) => {
+        Err(error @ LogError::Damaged { offset, .. }) => {
             tracing::error!(partition = %name, %error, "log is damaged: it is copied again from the other replicas");
-            Err(OpenFailure::Damaged)
+            Err(OpenFailure::Damaged(offset))
         }
         Err(error @ LogError::Corrupt { .. }) => {
             tracing::error!(partition = %name, %error, "log cannot be opened: its partition is offline");

@@ -27,7 +27,7 @@ impl Reconcile {
     pub(super) fn check_tiered(&mut self, image: &MetadataImage, topic: &Topic, index: PartitionIndex) {
         let key = (topic.id, index);
         let is_tiered = self.lacks_store(image, topic);
-        if is_tiered == self.is_unopened(key, OpenFailure::Tiered) {
+        if is_tiered == self.unopened.get(&key).is_some_and(|it| it.why == OpenFailure::Tiered) {
             return;
         }
         let unopened = self.unopened.swap_remove(&key);

@@ -408,7 +408,7 @@ impl Reconcile {
                 }
                 // A damaged log may have no files left at all.
                 let is_kept =
-                    matches!(why, OpenFailure::Damaged | OpenFailure::NoRoom | OpenFailure::Obstructed);
+                    matches!(why, OpenFailure::Damaged(_) | OpenFailure::NoRoom | OpenFailure::Obstructed);
                 let claimed = claimed.or_else(|| is_kept.then(|| FoundLog::nothing(at)));
                 if let Some(found) = claimed {
                     dir.awaits_room.fetch_or(why == OpenFailure::NoRoom, Ordering::AcqRel);
@@ -500,17 +500,16 @@ impl Reconcile {
     ) {
         let Some(registered) = topic.partition(index) else { return };
         let unopened =
-            self.unopened.get(&(topic.id, index)).map(|unopened| &self.dirs[unopened.found.dir].data);
+            self.unopened.get(&(topic.id, index)).map(|it| (&self.dirs[it.found.dir].data, it.why));
         let others = registered.isr.iter().any(|id| *id != self.node);
         let directory = match (here, unopened) {
             (Some(partition), _) if partition.dir().is_given_up() && others => UNAVAILABLE_DIRECTORY,
             (Some(partition), _) if self.should_hand_over(partition, registered) => UNAVAILABLE_DIRECTORY,
             (Some(partition), _) => partition.dir().id,
-            (None, Some(dir)) if dir.is_offline() => dir.id,
-            (None, Some(_)) if self.is_unopened((topic.id, index), OpenFailure::Damaged) => LOST_DIRECTORY,
-            (None, Some(_)) if self.is_unopened((topic.id, index), OpenFailure::Tiered) => {
-                UNAVAILABLE_DIRECTORY
-            }
+            (None, Some((dir, _))) if dir.is_offline() => dir.id,
+            (None, Some((_, OpenFailure::Damaged(_)))) => LOST_DIRECTORY,
+            (None, Some((dir, OpenFailure::DamagedCandidate(_)))) => dir.id,
+            (None, Some((_, OpenFailure::Tiered))) => UNAVAILABLE_DIRECTORY,
             (None, Some(_)) if others => UNAVAILABLE_DIRECTORY,
             (None, None) => match self.missing_directory((topic.id, index), registered) {
                 Some(_) if self.is_led_elsewhere(registered) => LOST_DIRECTORY,

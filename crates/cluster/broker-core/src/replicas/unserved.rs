@@ -27,8 +27,9 @@ pub enum Unserved {
     DiskFull,
     /// The log's folder cannot be created or used.
     Obstructed,
-    /// The log has lost records, and waits to be copied again.
-    Damaged,
+    /// The log has lost records, and waits to be copied again. With an offset it stands for election, and gives way to a
+    /// log that reaches that far.
+    Damaged(Option<Offset>),
     /// The only replica has a batch that cannot be read, at or after this offset.
     Unreadable(Offset),
     /// The topic uses tiered storage, and the broker has no object store.
@@ -47,7 +48,7 @@ impl Unserved {
             Unserved::DirectoryMissing => "directory_missing",
             Unserved::DiskFull => "disk_full",
             Unserved::Obstructed => "obstructed",
-            Unserved::Damaged => "damaged",
+            Unserved::Damaged(_) => "damaged",
             Unserved::Unreadable(_) => "unreadable",
             Unserved::Tiered => "tiered",
             Unserved::Unopened => "unopened",
@@ -68,7 +69,7 @@ impl Unserved {
             Unserved::Obstructed => {
                 "the log's folder cannot be used; remove what has its name or correct its permissions, then restart the node"
             }
-            Unserved::Damaged => {
+            Unserved::Damaged(_) => {
                 "the log is damaged and waits for another replica; start the brokers that are down"
             }
             Unserved::Unreadable(_) => {
@@ -93,10 +94,22 @@ impl UnservedReplicas {
         self.0.lock().insert((topic.id, index), (name, why));
     }
 
-    /// Whether the replica has a log in a working directory, which is closed for now.
+    /// Whether the replica has a log in a working directory, which may be opened before an election.
     pub(crate) fn has_closed_log(&self, key: Key) -> bool {
-        let is_gone = |why| matches!(why, Unserved::DirectoryFailed | Unserved::DirectoryMissing);
-        self.0.lock().get(&key).is_some_and(|(_, why)| !is_gone(*why))
+        self.0.lock().get(&key).is_some_and(|(_, why)| {
+            !matches!(
+                why,
+                Unserved::DirectoryFailed | Unserved::DirectoryMissing | Unserved::Damaged(Some(_))
+            )
+        })
+    }
+
+    /// Returns the offset of [`Unserved::Damaged`].
+    pub(crate) fn damaged_end(&self, key: Key) -> Option<Offset> {
+        match self.0.lock().get(&key) {
+            Some((_, Unserved::Damaged(end))) => *end,
+            _ => None,
+        }
     }
 
     pub(super) fn remove(&self, key: Key) {
@@ -113,7 +126,8 @@ impl Reconcile {
                 _ if self.dirs[unopened.found.dir].data.is_offline() => Unserved::DirectoryFailed,
                 OpenFailure::NoRoom => Unserved::DiskFull,
                 OpenFailure::Obstructed => Unserved::Obstructed,
-                OpenFailure::Damaged => Unserved::Damaged,
+                OpenFailure::Damaged(_) => Unserved::Damaged(None),
+                OpenFailure::DamagedCandidate(end) => Unserved::Damaged(Some(end)),
                 OpenFailure::Offline => Unserved::Unopened,
             },
             None if topic

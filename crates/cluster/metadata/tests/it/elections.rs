@@ -1,7 +1,7 @@
 //! Elections by a comparison of logs, one example for each rule. `cargo elections` checks them in every state.
 
 use chronik_metadata::cluster::*;
-use chronik_metadata::records::{Change, FeatureRangeRecord, PartitionChangeRecord};
+use chronik_metadata::records::{Change, ConfigRecord, FeatureRangeRecord, PartitionChangeRecord};
 use chronik_types::{BrokerEpoch, LeaderEpoch, Millis, NodeId, Offset, PartitionIndex};
 use uuid::Uuid;
 
@@ -71,27 +71,41 @@ impl Cluster {
     /// Has brokers report their logs at a time, each as its id, epoch and end offset. Returns the leader, or -1.
     fn report(&mut self, now_ms: i64, logs: &[(i32, i32, i64)]) -> i32 {
         for &(id, epoch, offset) in logs {
-            self.report_log(
-                now_ms,
-                id,
-                LogEnd { epoch: LeaderEpoch(epoch), offset: Offset(offset), start: Offset::ZERO },
-            );
+            self.report_log(now_ms, id, log(epoch, offset));
         }
         self.partition("t", 0).leader.0
     }
 
     fn report_log(&mut self, now_ms: i64, id: i32, end: LogEnd) {
-        let partition = (self.state().topic_id("t").unwrap(), PartitionIndex(0));
-        let report = LogReport {
-            partition,
+        self.send(now_ms, id, LogReport { end: Some(end), ..self.empty_report() });
+    }
+
+    fn empty_report(&self) -> LogReport {
+        LogReport {
+            partition: (self.state().topic_id("t").unwrap(), PartitionIndex(0)),
             leader_epoch: self.partition("t", 0).leader_epoch,
-            end: Some(end),
+            end: None,
             was_in_isr: false,
-        };
+            is_damaged: false,
+        }
+    }
+
+    fn send(&mut self, now_ms: i64, id: i32, report: LogReport) {
         if let Some(command) = self.leader.machine_mut().note_heard(NodeId(id), Millis(now_ms), &[report]) {
             self.ask(command);
         }
     }
+
+    /// Has a broker that is no replica send a heartbeat every second, so that the controller is evidently running.
+    fn listen(&mut self, ms: std::ops::Range<i64>) {
+        for now in ms.step_by(1000) {
+            self.leader.machine_mut().note_heard(NodeId(9), Millis(now), &[]);
+        }
+    }
+}
+
+fn log(epoch: i32, offset: i64) -> LogEnd {
+    LogEnd { epoch: LeaderEpoch(epoch), offset: Offset(offset), start: Offset::ZERO }
 }
 
 #[test]
@@ -113,6 +127,7 @@ fn a_killed_replica_waits_for_one_that_has_stopped_cleanly() {
     cluster.fence(3);
     cluster.start_after(End::Clean, &[3]);
     cluster.report(0, &[(3, 0, 100)]);
+    cluster.listen(0..SESSION_MS);
     assert_eq!(cluster.report(SESSION_MS, &[(3, 0, 100)]), -1, "a clean restart verifies nothing");
     cluster.start_after(End::Clean, &[2]);
     assert_eq!(cluster.partition("t", 0).leader, NodeId(2));
@@ -154,6 +169,7 @@ fn two_of_three_go_on_after_a_session_if_their_disks_show_no_loss() {
         cluster.start_after(end, &survivors);
         let logs = [(survivors[0], 0, 4), (survivors[1], 0, 5)];
         assert_eq!(cluster.report(0, &logs), -1);
+        cluster.listen(0..SESSION_MS);
         assert_eq!(cluster.report(SESSION_MS - 1, &logs), -1);
         assert_eq!(cluster.report(SESSION_MS, &logs), leader);
     }
@@ -165,6 +181,7 @@ fn the_last_leader_waits_for_enough_others_until_they_are_unregistered() {
     cluster.start_after(End::Crashed, &[2, 3]);
     cluster.fence(2);
     cluster.report(0, &[(3, 0, 5)]);
+    cluster.listen(0..9 * SESSION_MS);
     assert_eq!(cluster.report(9 * SESSION_MS, &[(3, 0, 5)]), -1, "Kafka would elect it");
     cluster.ask(UnregisterBroker { id: NodeId(2) }).unwrap();
     assert_eq!(cluster.report(9 * SESSION_MS, &[(3, 0, 5)]), 3);
@@ -189,6 +206,7 @@ fn an_unclean_election_waits_for_kafkas_session_and_takes_the_most_complete() {
     let logs = [(2, 0, 4), (3, 0, 5)];
     assert_eq!(cluster.report(0, &logs), -1);
     cluster.leader.machine_mut().note_heard(NodeId(1), Millis(1000), &[]);
+    cluster.listen(1000..SESSION_MS);
     assert_eq!(cluster.report(SESSION_MS, &logs), -1, "1 has been heard since");
     let before = cluster.partition("t", 0);
     assert_eq!(cluster.report(SESSION_MS + 1000, &logs), 3);
@@ -276,16 +294,7 @@ fn a_replica_that_has_only_paused_does_not_wait_for_one_that_has_died() {
     for has_elr in [true, false] {
         let mut cluster = after_an_outage("1", has_elr);
         cluster.beat(1);
-        let partition = (cluster.state().topic_id("t").unwrap(), PartitionIndex(0));
-        let end = Some(LogEnd { epoch: LeaderEpoch(0), offset: Offset(5), start: Offset::ZERO });
-        let report = LogReport {
-            partition,
-            leader_epoch: cluster.partition("t", 0).leader_epoch,
-            end,
-            was_in_isr: true,
-        };
-        let command = cluster.leader.machine_mut().note_heard(NodeId(1), Millis(0), &[report]).unwrap();
-        cluster.ask(command);
+        cluster.send(0, 1, LogReport { end: Some(log(0, 5)), was_in_isr: true, ..cluster.empty_report() });
         assert_eq!(cluster.partition("t", 0).leader, NodeId(1));
     }
 }
@@ -316,4 +325,62 @@ fn an_elr_from_before_the_feature_was_switched_off_is_cleared() {
     let mut cluster = cluster.succeeded(STEP_PARTITIONS);
     cluster.fence(3);
     assert!(!cluster.partition("t", 0).was_in_sync(NodeId(2)));
+}
+
+#[test]
+fn a_pause_of_the_controller_does_not_end_the_wait_for_a_replica() {
+    let mut cluster = cluster(&[1, 2], "1", true);
+    cluster.set("unclean.leader.election.enable", "true");
+    assert_eq!(cluster.propose(0, &[1]), None);
+    cluster.fence(1);
+    assert_eq!(cluster.report(0, &[(2, 0, 4)]), -1);
+    assert_eq!(cluster.report(9 * SESSION_MS, &[(2, 0, 4)]), -1, "a heartbeat of 1 may be waiting");
+    cluster.listen(9 * SESSION_MS..10 * SESSION_MS);
+    assert_eq!(cluster.report(10 * SESSION_MS, &[(2, 0, 4)]), 2);
+}
+
+#[test]
+fn a_first_partition_with_one_replica_does_not_lower_min_isr_for_the_others() {
+    let mut cluster = cluster(&[1, 2], "2", true);
+    let assignments = vec![(PartitionIndex(0), nodes(&[3])), (PartitionIndex(1), nodes(&[3]))];
+    cluster.ask(create(vec![NewTopic { assignments, ..topic("u", -1, -1) }]));
+    let topic_id = cluster.state().topic_id("u").unwrap();
+    let record = PartitionChangeRecord {
+        topic_id,
+        partition_id: PartitionIndex(1),
+        replicas: Some(nodes(&[1, 2])),
+        isr: Some(nodes(&[1, 2])),
+        leader: NodeId(1),
+        ..Default::default()
+    };
+    let min_isr = ConfigRecord {
+        resource_type: ResourceKind::Topic.code(),
+        resource_name: "u".into(),
+        name: "min.insync.replicas".into(),
+        value: Some("2".into()),
+        ..Default::default()
+    };
+    for change in [Change::versioned(record, 2), Change::new(min_isr)] {
+        chronik_metadata::machine::Machine::apply(cluster.leader.machine_mut(), &change);
+    }
+    let mut cluster = cluster.succeeded(STEP_PARTITIONS);
+    cluster.fence(2);
+    cluster.fence(1);
+    let partition = cluster.partition("u", 1);
+    assert_eq!(partition.rare.elr, nodes(&[1]), "as in Kafka");
+    assert!(partition.is_complete(NodeId(2)), "1 could not commit alone");
+}
+
+#[test]
+fn a_damaged_log_gives_way_to_a_member_that_reaches_beyond_the_damage() {
+    for (other, leader) in [(log(0, 51), 2), (log(0, 50), 1), (log(-1, 0), 1)] {
+        let mut cluster = cluster(&[1, 2, 3], "2", true);
+        assert_eq!(cluster.propose(0, &[1, 2]), None);
+        let brokers = [1, 2].map(|id| (NodeId(id), cluster.epoch(id))).to_vec();
+        cluster.ask(FenceBrokers { brokers }).unwrap();
+        cluster.start_after(End::Crashed, &[1, 2]);
+        cluster.send(0, 1, LogReport { end: Some(log(-1, 51)), is_damaged: true, ..cluster.empty_report() });
+        cluster.report_log(0, 2, other);
+        assert_eq!(cluster.report(0, &[(3, 0, 60)]), leader, "3 may lack what came after it left the ISR");
+    }
 }

@@ -54,7 +54,11 @@ impl Reconcile {
                     continue;
                 };
                 found.name.topic = topic.name.clone();
-                let is_assigned = registered.directory(self.node) == Some(self.dirs[found.log.dir].data.id);
+                let is_assigned = if image.state.metadata_version().has_directories() {
+                    registered.directory(self.node) == Some(self.dirs[found.log.dir].data.id)
+                } else {
+                    self.load.len() == 1
+                };
                 if !(is_assigned && !self.unclaimed.contains_key(&found.name) && self.promote(&found)) {
                     self.futures.push(found);
                 }

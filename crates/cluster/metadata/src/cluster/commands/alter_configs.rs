@@ -218,7 +218,7 @@ fn keep_last_in_sync(context: &Context<'_>, resource: &ConfigResource, changes: 
     {
         for (index, partition) in topic.partitions.iter().filter(|(_, it)| it.has_eligibility()) {
             let rules = topic_rules.of(topic, partition);
-            if partition.has_leader() && partition.isr.len() >= rules.min_isr {
+            if partition.has_leader() && partition.isr.len() >= rules.commit_size {
                 continue;
             }
             let members = partition.replicas.iter().copied().filter(|id| partition.was_in_sync(*id));

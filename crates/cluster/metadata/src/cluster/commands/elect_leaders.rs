@@ -105,9 +105,7 @@ pub(super) fn elect(
     let change = |target: Target<'_>| target.change(topic.id, index, &rules, &acceptable);
     let elected = match election {
         Election::Preferred => change(Target::of(partition).preferred_first()),
-        Election::Unclean if !rules.compares && !partition.rare.awaits_recovery => {
-            change(Target::of(partition))
-        }
+        Election::Unclean if !rules.compares => change(Target::of(partition)),
         Election::Unclean => compare(context, &rules, (topic.id, index), partition, true)
             .and_then(|winner| change(Target::of(partition).led_by(winner))),
     };

@@ -11,7 +11,7 @@ use smallvec::SmallVec;
 
 use super::reports::Round;
 use super::{LogEnd, LogReport, Rules, has_replica_online, may_lead};
-use crate::cluster::{Context, LOST_DIRECTORY, Partition, PartitionKey, UNAVAILABLE_DIRECTORY};
+use crate::cluster::{Context, Partition, PartitionKey, RESERVED_DIRECTORIES};
 
 /// The replica that a comparison elects.
 #[derive(Clone, Copy, Debug)]
@@ -23,23 +23,42 @@ pub(crate) struct Winner {
     pub(crate) is_clean: bool,
 }
 
-/// What is known of a replica.
+/// What a replica has contributed to the comparison.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Answer {
-    Log {
-        end: LogEnd,
-        was_in_isr: bool,
-    },
-    /// Its log is lost, or its broker was removed.
-    Lost,
+    Log(LogEnd),
+    /// The operator has removed its broker.
+    Removed,
     /// Its log directory has failed or is missing. That disk may be intact.
     Offline,
-    /// It could lead, but its broker runs Kafka and reports nothing.
-    Unknown,
-    /// Its broker is active, and will report with its next heartbeat.
-    Due,
-    /// Its broker is down or starting, or cannot use the log for now.
-    Missing,
+    /// Its broker is down, runs Kafka, or has shown no log so far.
+    None,
+}
+
+#[derive(Clone, Copy)]
+struct Replica {
+    id: NodeId,
+    is_member: bool,
+    answer: Answer,
+    /// What its broker has reported in this leader epoch.
+    report: Option<LogReport>,
+}
+
+impl Replica {
+    fn is_damaged(&self) -> bool {
+        self.report.is_some_and(|report| report.is_damaged)
+    }
+}
+
+/// What the members' answers say about the committed records.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Evidence {
+    /// A log at hand has them all.
+    Conclusive,
+    /// A log at hand has them all, unless more disks have lost records than the topic tolerates.
+    Sufficient,
+    /// Some may be only on a disk that nobody has seen.
+    Insufficient,
 }
 
 /// The members of a partition, counted by their answers.
@@ -49,39 +68,20 @@ struct Members {
     logs: usize,
     /// The logs of disks that show no loss.
     verified: usize,
-    /// The logs that have stayed open since they were in sync. Each has every committed record.
-    certain: usize,
-    lost: usize,
+    /// The verified logs that have stayed open since they were in sync.
+    stayed_open: usize,
+    removed: usize,
     offline: usize,
 }
 
-impl Members {
-    fn count(partition: &Partition, answers: impl Iterator<Item = (NodeId, Answer)>) -> Members {
-        let mut members = Members::default();
-        for (id, answer) in answers {
-            members.all += 1;
-            match answer {
-                Answer::Log { was_in_isr, .. } => {
-                    members.logs += 1;
-                    members.verified += usize::from(partition.is_complete(id));
-                    members.certain += usize::from(partition.is_complete(id) && was_in_isr);
-                }
-                Answer::Lost => members.lost += 1,
-                Answer::Offline => members.offline += 1,
-                Answer::Unknown | Answer::Due | Answer::Missing => {}
-            }
-        }
-        members
-    }
-
-    fn have_all_answered(&self) -> bool {
-        self.logs > 0 && self.logs + self.lost + self.offline == self.all
-    }
-
-    /// Whether so many have answered that one log is intact, unless `min_isr` disks have lost something.
-    fn include_intact_log(&self, min_isr: usize) -> bool {
-        self.logs + self.lost >= min_isr.min(self.all)
-    }
+struct Comparison<'a> {
+    context: &'a Context<'a>,
+    rules: &'a Rules,
+    partition: &'a Partition,
+    round: Option<&'a Round>,
+    /// In the order in which they win a tie.
+    replicas: SmallVec<[Replica; 4]>,
+    members: Members,
 }
 
 /// Returns the replica to elect, or `None` if the partition must wait. `is_forced`: an operator has asked for an unclean
@@ -93,79 +93,148 @@ pub(crate) fn compare(
     partition: &Partition,
     is_forced: bool,
 ) -> Option<Winner> {
-    let round = context.reports.round(key, partition);
-    let is_recovery = partition.rare.awaits_recovery;
-    let has_members = partition.replicas.iter().any(|id| partition.was_in_sync(*id));
-    let is_member = |id: NodeId| !has_members || partition.was_in_sync(id);
-    // A copy that nobody has asked for must not turn an outage into a loss.
-    let replicas = partition.replicas.iter().copied().filter(|id| Some(*id) != partition.unfinished_copy());
-    let mut answers: SmallVec<[_; 4]> =
-        replicas.map(|id| (id, answer(context, partition, round, id))).collect();
-    answers.sort_by_key(|(id, _)| (!partition.is_complete(*id), !is_member(*id)));
-    let members = Members::count(partition, answers.iter().copied().filter(|(id, _)| is_member(*id)));
-    let is_clean = is_safe(context, rules, partition, &members);
-
-    let is_reliable = members.certain > 0 || members.verified > 1;
-    let is_settled = members.certain > 0 || (members.have_all_answered() && members.verified > 0);
-    let is_awaited = |&(id, answer): &(NodeId, Answer)| {
-        let is_needed = match answer {
-            Answer::Due => is_member(id) || !is_reliable,
-            Answer::Missing => rules.compares && !is_settled && !planted!(CompareWithoutWaiting),
-            // A damaged log is opened with what is left of it once no other is complete.
-            Answer::Lost => {
-                members.verified == 0 && context.state.broker(id).is_some_and(|it| it.is_active())
-            }
-            _ => false,
-        };
-        is_needed && context.reports.awaits(round, id)
-    };
-    let is_allowed = is_clean || (rules.unclean && !is_recovery);
-    if !is_forced && (!is_allowed || answers.iter().any(is_awaited)) {
+    let comparison = Comparison::new(context, rules, key, partition);
+    let evidence = comparison.evidence();
+    let is_clean = evidence != Evidence::Insufficient;
+    let is_allowed = is_clean || (rules.unclean && !partition.rare.awaits_recovery);
+    if !is_forced && (!is_allowed || comparison.awaits_reports(evidence)) {
         return None;
     }
-
-    // Kafka's choice stands although it shows nothing, unless the other members' logs say more.
-    let say_more =
-        members.verified > 0 || (rules.commit_size() > 1 && members.include_intact_log(rules.min_isr));
-    let is_chosen = |id| (partition.awaits(id) && !say_more) || (is_member(id) && members.logs == 0);
-    if let Some(&(id, _)) = answers.iter().find(|(id, answer)| *answer == Answer::Unknown && is_chosen(*id)) {
-        return Some(Winner { id, epoch: LeaderEpoch::NONE, is_clean });
-    }
-    // Another replica can have more only if the members have lost records. Its rank proves that only if it has an epoch,
-    // and if the members have recorded theirs, which they cannot under a Kafka leader.
-    let records_epochs = |id: &NodeId| context.state.broker(*id).is_none_or(|broker| broker.reports_logs());
-    let admits_others = !is_reliable && partition.replicas.iter().all(records_epochs);
-    let logs = answers.iter().filter_map(|&(id, answer)| {
-        let Answer::Log { end, .. } = answer else { return None };
-        (is_member(id) || members.logs == 0 || (admits_others && end.epoch != LeaderEpoch::NONE))
-            .then_some((id, end))
-    });
-    let any = || {
-        answers.iter().find(|(id, answer)| *answer != Answer::Missing && may_lead(context, partition, *id))
-    };
-    let best = most_complete(logs).map(|(id, end)| (id, end.epoch));
-    let (id, epoch) = best.or_else(|| any().map(|(id, _)| (*id, LeaderEpoch::NONE)))?;
+    let (id, epoch) = comparison.winner()?;
     Some(Winner { id, epoch, is_clean })
 }
 
-/// Whether the members' answers allow an election without anybody's consent.
-fn is_safe(context: &Context<'_>, rules: &Rules, partition: &Partition, members: &Members) -> bool {
-    if partition.rare.awaits_recovery {
-        let recovery = context.state.recovery();
-        return members.have_all_answered()
-            && recovery.is_some_and(|it| context.state.missing_brokers(&it).is_empty());
+impl<'a> Comparison<'a> {
+    fn new(context: &'a Context<'a>, rules: &'a Rules, key: PartitionKey, partition: &'a Partition) -> Self {
+        let round = context.reports.round(key, partition);
+        let has_members = partition.replicas.iter().any(|id| partition.was_in_sync(*id));
+        let replica = |id: NodeId| {
+            let active = context.state.broker(id).filter(|broker| broker.is_active());
+            let report = active.and_then(|broker| round?.report_of(broker));
+            let is_member = !has_members || partition.was_in_sync(id);
+            Replica { id, is_member, answer: answer(context, partition, id, report), report }
+        };
+        // A copy that nobody has asked for must not turn an outage into a loss.
+        let ids = partition.replicas.iter().copied().filter(|id| Some(*id) != partition.unfinished_copy());
+        let mut replicas: SmallVec<_> = ids.map(replica).collect();
+        replicas.sort_by_key(|it: &Replica| (it.is_damaged(), !partition.is_complete(it.id), !it.is_member));
+
+        let mut members = Members::default();
+        for member in replicas.iter().filter(|it| it.is_member) {
+            members.all += 1;
+            match member.answer {
+                Answer::Log(_) => {
+                    members.logs += 1;
+                    if partition.is_complete(member.id) {
+                        members.verified += 1;
+                        members.stayed_open += usize::from(member.report.is_some_and(|it| it.was_in_isr));
+                    }
+                }
+                Answer::Removed => members.removed += 1,
+                Answer::Offline => members.offline += 1,
+                Answer::None => {}
+            }
+        }
+        Comparison { context, rules, partition, round, replicas, members }
     }
-    let has_intact_log = members.include_intact_log(rules.commit_size());
-    // Where one disk may lose records anyway, Kafka's choice need not show its log.
-    let may_guess = !rules.compares || rules.commit_size().min(members.all) == 1;
-    let kafka_elects =
-        partition.replicas.iter().any(|id| partition.awaits(*id) && may_lead(context, partition, *id));
-    // Where any one disk may be the only intact one, that may be the one that is offline.
-    let has_seen_all = members.have_all_answered() && (members.offline == 0 || rules.commit_size() > 1);
-    let is_enough = members.certain > 0
-        || (has_seen_all && has_intact_log)
-        || (rules.elr && members.verified >= rules.min_isr.max(2));
-    (kafka_elects && (has_intact_log || may_guess)) || (is_enough && !planted!(AwaitKafkasChoice))
+
+    /// The number of disks that must have lost records for a committed one to be gone.
+    fn copies(&self) -> usize {
+        self.rules.commit_size.min(self.members.all)
+    }
+
+    /// Whether the topic tolerates the loss of a disk, and so many members have answered that one of them is intact.
+    fn has_quorum(&self) -> bool {
+        self.copies() > 1 && self.members.logs + self.members.removed >= self.copies()
+    }
+
+    fn evidence(&self) -> Evidence {
+        let Comparison { context, rules, partition, members, .. } = self;
+        let have_all_answered =
+            members.logs > 0 && members.logs + members.removed + members.offline == members.all;
+        if partition.rare.awaits_recovery {
+            let recovery = context.state.recovery();
+            let are_all_back = recovery.is_some_and(|it| context.state.missing_brokers(&it).is_empty());
+            return if have_all_answered && are_all_back {
+                Evidence::Conclusive
+            } else {
+                Evidence::Insufficient
+            };
+        }
+        // Without a quorum, the disk that is offline may be the only intact one.
+        let has_seen_all = have_all_answered && (members.offline == 0 || self.has_quorum());
+        let has_survivors = rules.elr && members.verified >= rules.commit_size.max(2);
+        let kafka_elects =
+            partition.replicas.iter().any(|id| partition.awaits(*id) && may_lead(context, partition, *id));
+        if planted!(AwaitKafkasChoice) && !kafka_elects {
+            Evidence::Insufficient
+        } else if members.stayed_open > 0 || (has_seen_all && members.verified > 0) {
+            Evidence::Conclusive
+        } else if has_seen_all || has_survivors || (kafka_elects && (self.copies() == 1 || self.has_quorum()))
+        {
+            Evidence::Sufficient
+        } else {
+            Evidence::Insufficient
+        }
+    }
+
+    /// Whether a replica that has not answered may still do so, and is worth the wait.
+    fn awaits_reports(&self, evidence: Evidence) -> bool {
+        self.replicas.iter().filter(|it| it.answer == Answer::None).any(|replica| {
+            let active = self.context.state.broker(replica.id).filter(|broker| broker.is_active());
+            let is_worth_waiting = match (active, replica.report) {
+                // A Chronik broker reports with its next heartbeat, and a Kafka broker never does.
+                (Some(broker), None) => broker.reports_logs(),
+                _ => evidence != Evidence::Conclusive && !planted!(CompareWithoutWaiting),
+            };
+            is_worth_waiting && self.context.reports.awaits(self.round, replica.id)
+        })
+    }
+
+    /// Returns the best replica at hand, and the epoch of its log.
+    fn winner(&self) -> Option<(NodeId, LeaderEpoch)> {
+        let Comparison { context, partition, members, .. } = self;
+        let kafka_brokers = || {
+            self.replicas.iter().filter(|it| self.runs_kafka(it.id) && may_lead(context, partition, it.id))
+        };
+        // A Kafka broker shows no log. Kafka's choice stands, unless the other members' logs make up for that.
+        let is_choice_needed = members.verified == 0 && !self.has_quorum();
+        let chosen = kafka_brokers()
+            .find(|it| (partition.awaits(it.id) && is_choice_needed) || (it.is_member && members.logs == 0));
+        let logs = self.logs().filter(|(replica, end)| replica.is_member || self.admits_other(*end));
+        match (chosen, most_complete(logs)) {
+            (None, Some((replica, end))) => Some((replica.id, end.epoch)),
+            _ => chosen.or_else(|| kafka_brokers().next()).map(|it| (it.id, LeaderEpoch::NONE)),
+        }
+    }
+
+    /// Whether the log of a replica that is no member competes with the members' logs.
+    fn admits_other(&self, other: LogEnd) -> bool {
+        if self.members.logs == 0 {
+            return true;
+        }
+        // It can have more only if the members have lost records, and only an epoch can show that.
+        if self.members.stayed_open > 0 || self.members.verified > 1 || other.epoch == LeaderEpoch::NONE {
+            return false;
+        }
+        // A damaged log does not know its epoch. Under a Kafka leader, a member may have caught up without recording it.
+        let is_mixed = self.replicas.iter().any(|it| self.runs_kafka(it.id));
+        self.logs().filter(|(replica, _)| replica.is_member).all(|(member, end)| {
+            let may_be_later = is_mixed && end.epoch != LeaderEpoch::NONE && end.epoch < other.epoch;
+            !member.is_damaged() && !may_be_later
+        })
+    }
+
+    fn logs(&self) -> impl Iterator<Item = (&Replica, LogEnd)> + Clone {
+        self.replicas.iter().filter_map(|replica| match replica.answer {
+            Answer::Log(end) => Some((replica, end)),
+            _ => None,
+        })
+    }
+
+    fn runs_kafka(&self, id: NodeId) -> bool {
+        self.context.state.broker(id).is_some_and(|broker| !broker.reports_logs())
+    }
 }
 
 /// Returns the most complete log. Of equal ones, that is the first.
@@ -177,24 +246,21 @@ pub(crate) fn most_complete<T>(logs: impl Iterator<Item = (T, LogEnd)> + Clone) 
     candidates.min_by_key(|(_, end)| std::cmp::Reverse((end.offset, end.start)))
 }
 
-fn answer(context: &Context<'_>, partition: &Partition, round: Option<&Round>, id: NodeId) -> Answer {
-    let Some(broker) = context.state.broker(id) else { return Answer::Lost };
+fn answer(context: &Context<'_>, partition: &Partition, id: NodeId, report: Option<LogReport>) -> Answer {
     let is_online = has_replica_online(context, partition, id);
-    let is_excluded = || {
-        partition.rare.awaits_recovery && context.state.recovery().is_some_and(|it| it.excluded.contains(&id))
-    };
-    let report = if broker.is_active() { round.and_then(|round| round.report_of(broker)) } else { None };
-    match (report, partition.directory(id)) {
-        (Some(LogReport { end: Some(end), was_in_isr, .. }), _) if is_online => {
-            Answer::Log { end, was_in_isr }
-        }
-        _ if is_excluded() => Answer::Lost,
-        (Some(LogReport { end: None, .. }), Some(LOST_DIRECTORY)) => Answer::Lost,
-        (Some(LogReport { end: None, .. }), Some(at)) if !is_online && at != UNAVAILABLE_DIRECTORY => {
-            Answer::Offline
-        }
-        (None, _) if broker.is_active() && broker.reports_logs() => Answer::Due,
-        (None, _) if broker.is_active() && is_online => Answer::Unknown,
-        _ => Answer::Missing,
+    if let Some(end) = report.and_then(|report| report.end)
+        && is_online
+    {
+        return Answer::Log(end);
+    }
+    let is_excluded = partition.rare.awaits_recovery
+        && context.state.recovery().is_some_and(|it| it.excluded.contains(&id));
+    let has_directory = partition.directory(id).is_some_and(|at| at >= RESERVED_DIRECTORIES);
+    if is_excluded || context.state.broker(id).is_none() {
+        Answer::Removed
+    } else if report.is_some_and(|report| report.end.is_none()) && has_directory && !is_online {
+        Answer::Offline
+    } else {
+        Answer::None
     }
 }

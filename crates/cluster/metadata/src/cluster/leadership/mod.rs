@@ -32,13 +32,18 @@ pub(crate) use target::Target;
 /// The settings that govern the elections of a partition.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Rules {
-    /// The topic's `min.insync.replicas`, capped at its replication factor.
+    /// The size from which Kafka keeps no ELR: `min.insync.replicas`, capped at the replicas of the topic's *first*
+    /// partition.
     pub(crate) min_isr: usize,
+    /// The size from which an ISR can commit: `min.insync.replicas`, capped at this partition's replicas. Without ELR it
+    /// is 1, since a broker's setting may differ from the controller's.
+    pub(crate) commit_size: usize,
     /// `unclean.leader.election.enable` of the topic.
     pub(crate) unclean: bool,
     /// Whether the ELR feature is enabled.
     pub(crate) elr: bool,
-    /// Whether the partition has logs to compare: several replicas, of which one runs Chronik. If not, all is as in Kafka.
+    /// Whether the partition has logs to compare: several replicas, of which one runs Chronik, or any after a recovery of
+    /// the quorum. If not, all is as in Kafka.
     pub(crate) compares: bool,
     /// The version of the change record, which decides what it can hold.
     pub(crate) version: i16,
@@ -52,20 +57,17 @@ impl Rules {
     fn resolve(context: &Context<'_>, overrides: &dyn Lookup) -> Rules {
         let (min_isr, unclean) = TopicConfig::resolve_elections(overrides, &configuration::layers(context));
         let metadata_version = context.state.metadata_version();
+        let elr = context.state.feature_level(ELIGIBLE_LEADER_REPLICAS_VERSION) > 0;
         Rules {
             min_isr: min_isr as usize,
+            commit_size: if elr { min_isr as usize } else { 1 },
             unclean,
-            elr: context.state.feature_level(ELIGIBLE_LEADER_REPLICAS_VERSION) > 0,
+            elr,
             compares: false,
             version: metadata_version.partition_change_record(),
             has_directories: metadata_version.has_directories(),
             raise_epoch_on_isr_shrink: metadata_version.raises_epoch_on_isr_shrink(),
         }
-    }
-
-    /// The size from which an ISR can commit. Without ELR, a broker's `min.insync.replicas` may differ from ours.
-    pub(crate) fn commit_size(&self) -> usize {
-        if self.elr { self.min_isr } else { 1 }
     }
 
     /// Whether keeping only `replicas`, with `isr` in sync, would delete a complete log of which there are too few.
@@ -76,7 +78,7 @@ impl Rules {
         isr: &[NodeId],
     ) -> bool {
         self.compares
-            && isr.len() < self.commit_size().min(replicas.len())
+            && isr.len() < self.commit_size.min(replicas.len())
             && partition.replicas.iter().any(|id| !replicas.contains(id) && partition.was_in_sync(*id))
     }
 
@@ -107,9 +109,13 @@ impl<'a> TopicRules<'a> {
     pub(crate) fn of(&self, topic: &Topic, partition: &Partition) -> Rules {
         let is_chronik =
             |id: &NodeId| self.context.state.broker(*id).is_some_and(|broker| broker.is_chronik());
+        let replicas = &partition.replicas;
+        let rules = self.of_topic(topic);
         Rules {
-            compares: partition.replicas.len() > 1 && partition.replicas.iter().any(is_chronik),
-            ..self.of_topic(topic)
+            commit_size: rules.commit_size.min(replicas.len()),
+            compares: partition.rare.awaits_recovery
+                || (replicas.len() > 1 && replicas.iter().any(is_chronik)),
+            ..rules
         }
     }
 

@@ -13,6 +13,10 @@ use crate::cluster::{Broker, ClusterState, Partition, PartitionKey};
 /// For how many session timeouts a comparison waits for a broker that runs, but shows no log.
 const SESSIONS_MAX: i64 = 5;
 
+/// The share of a session timeout that the time between two heartbeats counts for at most. A longer gap may be a pause
+/// of the controller, during which it could not have heard anybody.
+const GAPS_PER_SESSION: i64 = 4;
+
 /// How complete a replica's log is. Of two logs with an epoch, the greater is the more complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LogEnd {
@@ -33,12 +37,18 @@ pub struct LogReport {
     pub end: Option<LogEnd>,
     /// Whether the replica has been in the ISR since its log was opened, so that no restart can have cost it records.
     pub was_in_isr: bool,
+    /// Whether the log is damaged, and would lead with a gap. Then `end` has no epoch, and is the offset that an intact log
+    /// must reach to replace it.
+    pub is_damaged: bool,
 }
 
-/// The reports about all partitions. Times are on the shell's monotonic clock.
+/// The reports about all partitions.
 #[derive(Clone, Debug)]
 pub struct LogReports {
     session_ms: i64,
+    /// When a broker was last heard, on the shell's monotonic clock.
+    last_heard: Millis,
+    /// For how long the controller has been listening. All other times are on this clock.
     now: Millis,
     heard: BTreeMap<NodeId, Heard>,
     rounds: BTreeMap<PartitionKey, Round>,
@@ -74,7 +84,13 @@ impl Round {
 impl LogReports {
     /// `session_ms` is `broker.session.timeout.ms`.
     pub(crate) fn new(session_ms: i64) -> Self {
-        LogReports { session_ms, now: Millis(0), heard: BTreeMap::new(), rounds: BTreeMap::new() }
+        LogReports {
+            session_ms,
+            last_heard: Millis(0),
+            now: Millis(0),
+            heard: BTreeMap::new(),
+            rounds: BTreeMap::new(),
+        }
     }
 
     /// Notes that a broker was heard, with these reports. Returns the partitions that may now elect a leader.
@@ -82,10 +98,12 @@ impl LogReports {
         &mut self,
         state: &ClusterState,
         id: NodeId,
-        now: Millis,
+        at: Millis,
         logs: &[LogReport],
     ) -> Vec<PartitionKey> {
-        self.now = now;
+        let gap_ms = at.0 - std::mem::replace(&mut self.last_heard, at).0;
+        self.now.0 += gap_ms.min(self.session_ms / GAPS_PER_SESSION + 1);
+        let now = self.now;
         let active = state.broker(id).filter(|broker| broker.is_active());
         let is_active = active.is_some();
         let since = self.recently_heard(id).filter(|it| it.is_active == is_active).map_or(now, |it| it.since);

@@ -160,7 +160,7 @@ impl<'a> Target<'a> {
         );
         let is_news = self.unverified.is_some_and(|node| self.partition.is_complete(node));
         let nothing = PartitionChangeRecord { partition_id: index, topic_id: topic, ..Default::default() };
-        let can_commit = leader != NodeId::NONE && self.isr.len() >= rules.commit_size();
+        let can_commit = leader != NodeId::NONE && self.isr.len() >= rules.commit_size;
         if !can_commit && !is_unclean && self.replicas.len() > 1 && (is_news || record != nothing) {
             self.record_last_in_sync(leader, &mut record);
         }
@@ -381,6 +381,7 @@ mod tests {
         let replicas = nodes(words[4]);
         let rules = Rules {
             min_isr: words[1].parse().unwrap(),
+            commit_size: 1,
             elr: words[2] == "true",
             compares: false,
             unclean: words[3] == "UNCLEAN",
