@@ -31,11 +31,6 @@ const FIELDS_LEN_MAX: usize = 55;
 /// Identifies the format and its version. A file header contains this magic and the file's length when it was written
 /// (8 bytes).
 pub(super) const MAGIC: &[u8] = b"chronik journal 3";
-/// The previous version, which differs only in having no cancellations.
-pub(super) const FORMER_MAGIC: &[u8] = b"chronik journal 2";
-/// The first version, which has no length in its header, no end marker, and no frames around its entries. A node that
-/// is killed and then upgraded has nothing else to replay its journal with, so every version stays readable.
-pub(super) const FIRST_MAGIC: &[u8] = b"chronik journal 1";
 
 /// Batches that were appended to a segment. An entry without batches is a [cancellation](Entry::cancellation).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -155,7 +150,7 @@ impl Block {
 
 impl<B: Batches> Entry<B> {
     /// Appends what comes between the entry's frame header and its batches.
-    pub(super) fn write_fields(&self, out: &mut Vec<u8>) {
+    fn write_fields(&self, out: &mut Vec<u8>) {
         write_uvarint(out, self.log.len() as u32 + 1);
         out.put_slice(self.log.as_bytes());
         out.put_slice(self.topic_id.0.as_bytes());
@@ -201,17 +196,6 @@ impl Entry {
     pub(super) fn at(bytes: &Bytes, at: usize, generation: u64) -> Option<(Entry, usize)> {
         let content = frame_at(bytes, at, !generation)?;
         Some((Entry::read(&mut Reader::of_record(content.clone())).ok()?, at + FRAME_LEN + content.len()))
-    }
-
-    /// Decodes the entries of a block in the [first version](FIRST_MAGIC).
-    pub(super) fn all_unframed(mut block: Bytes) -> Result<Vec<Entry>, DecodeError> {
-        let mut entries = Vec::new();
-        while !block.is_empty() {
-            let mut from = Reader::of_record(block);
-            entries.push(Entry::read(&mut from)?);
-            block = from.rest();
-        }
-        Ok(entries)
     }
 
     fn read(from: &mut Reader) -> Result<Entry, DecodeError> {

@@ -9,8 +9,7 @@ use std::path::Path;
 use bytes::Bytes;
 
 use super::format::{
-    Entry, FIRST_BLOCK, FIRST_MAGIC, FORMER_MAGIC, FRAME_LEN, HEADERS, MAGIC, SECTOR, frame_at,
-    generation_at, repaired_frame_at,
+    Entry, FIRST_BLOCK, FRAME_LEN, HEADERS, MAGIC, SECTOR, frame_at, generation_at, repaired_frame_at,
 };
 use crate::error::LogError;
 
@@ -44,7 +43,7 @@ pub(super) struct Content {
 
 /// Parses the bytes of the file at `path`, and adds its faults to `report`.
 ///
-/// Errors: `Corrupt` if the file has another format.
+/// Errors: `Unsupported` if the file has another format.
 pub(super) fn parse(file: &Bytes, path: &Path, report: &mut Replayed) -> Result<Content, LogError> {
     let name = path.display();
     let header = |at| {
@@ -56,14 +55,13 @@ pub(super) fn parse(file: &Bytes, path: &Path, report: &mut Replayed) -> Result<
         report.damage.push(format!("{name} has no valid header"));
         return Ok(Content::default());
     };
-    if header == FIRST_MAGIC {
-        let newest = headers.iter().map(|(generation, _)| *generation).max();
-        return parse_first_version(file, path, newest.unwrap_or(generation), report);
-    }
-    let rest = [MAGIC, FORMER_MAGIC].into_iter().find_map(|magic| header.strip_prefix(magic));
-    let Some(len_min) = rest.and_then(<[u8]>::first_chunk) else {
-        let reason = "a newer version of Chronik wrote it: run `chronik log replay` of that version";
-        return Err(LogError::corrupt(path, reason));
+    let Some(len_min) = header.strip_prefix(MAGIC).and_then(<[u8]>::first_chunk) else {
+        let found = header[..header.len().min(MAGIC.len())].escape_ascii();
+        let reason = format!(
+            "this version cannot read the format '{found}': run `chronik log replay` of the version that wrote it, or \
+             of 1.0.0 for the formats 1 and 2"
+        );
+        return Err(LogError::Unsupported { path: path.to_owned(), reason });
     };
     let mut content = Content { generation, entries: Vec::new(), len: FIRST_BLOCK };
     if headers.iter().any(|(other, _)| *other != generation) {
@@ -106,35 +104,6 @@ pub(super) fn parse(file: &Bytes, path: &Path, report: &mut Replayed) -> Result<
         }
         return Ok(content);
     }
-}
-
-fn parse_first_version(
-    file: &Bytes,
-    path: &Path,
-    generation: u64,
-    report: &mut Replayed,
-) -> Result<Content, LogError> {
-    let name = path.display();
-    let mut content = Content { generation, entries: Vec::new(), len: FIRST_BLOCK };
-    let mut at = FIRST_BLOCK;
-    while at < file.len() {
-        let Some(block) = frame_at(file, at, generation) else {
-            at += SECTOR;
-            continue;
-        };
-        if at > content.len {
-            report.damage.push(format!("{name} is damaged from position {} to {at}", content.len));
-        }
-        let malformed =
-            |error| LogError::corrupt(path, format!("the block at position {at} is malformed: {error}"));
-        content.entries.extend(Entry::all_unframed(block.clone()).map_err(malformed)?);
-        at += (FRAME_LEN + block.len()).next_multiple_of(SECTOR);
-        content.len = at;
-    }
-    report
-        .torn_writes
-        .push(format!("{name} is from an earlier version, which did not mark the end of the file"));
-    Ok(content)
 }
 
 /// Adds every whole entry in `bytes`, skipping what lies between them. Returns the position behind the last one.

@@ -1,4 +1,4 @@
-//! Logs that cannot be written, while the others go on; and journals of earlier versions.
+//! Logs that cannot be written, while the others go on; and journals in other formats.
 
 use std::io::IoSlice;
 
@@ -121,29 +121,19 @@ fn a_log_with_a_write_buffer_is_deleted_from_a_full_disk() {
 }
 
 #[test]
-fn a_journal_of_the_first_version_is_replayed() {
-    let disk = MemoryDisk::new(1);
-    let (dir, _) = start(&disk);
-    drop((journal_only(&dir), dir));
-    disk.crash();
-    let file = disk.content(Path::new(FIRST_FILE)).unwrap().into();
-    let content = read::parse(&file, Path::new(FIRST_FILE), &mut Replayed::default()).unwrap();
-    let sealed = |content: &[u8]| {
-        let mut frame = [&[0; format::FRAME_LEN], content].concat();
-        format::seal(&mut frame, 9);
-        frame
-    };
-    let mut block = Vec::new();
-    for entry in content.entries {
-        entry.write_fields(&mut block);
-        block.extend_from_slice(&entry.batches);
+fn a_journal_in_another_format_is_refused_and_kept() {
+    for magic in ["chronik journal 1", "chronik journal 2", "chronik journal 4"] {
+        let disk = MemoryDisk::new(1);
+        let (dir, _) = start(&disk);
+        drop((journal_only(&dir), dir));
+        disk.crash();
+        let mut header = [&[0; format::FRAME_LEN], magic.as_bytes(), &[0; 8]].concat();
+        format::seal(&mut header, 9);
+        let file = disk.open(Path::new(FIRST_FILE), Mode::Write).unwrap();
+        file.write_all_at(&mut [IoSlice::new(&header.repeat(2))], 0).unwrap();
+        let before = disk.content(Path::new(FIRST_FILE)).unwrap();
+        let error = start_with(&disk, JournalOptions::new(BYTES_MAX), 1).err().unwrap();
+        assert!(matches!(&error, LogError::Unsupported { reason, .. } if reason.contains(magic)), "{error}");
+        assert_eq!(disk.content(Path::new(FIRST_FILE)).unwrap(), before);
     }
-    let header = sealed(b"chronik journal 1");
-    let old = [&header[..], &header, &sealed(&block), &[0; SECTOR]].concat();
-    let file = disk.open(Path::new(FIRST_FILE), Mode::Truncate).unwrap();
-    file.write_all_at(&mut [IoSlice::new(&old)], 0).unwrap();
-    let (dir, found) = start(&disk);
-    assert_eq!(found.replayed.unwrap().damage, [""; 0]);
-    assert_replayed(&dir, 0);
-    assert_replayed(&dir, 1);
 }
