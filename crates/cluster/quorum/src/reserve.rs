@@ -69,18 +69,6 @@ fn path_in(dir: &Path, number: u64) -> PathBuf {
     dir.join(format!("reserve.{number}"))
 }
 
-/// Renames the files `reserve-0` to `reserve-7` of earlier versions, which are in the way of a topic called `reserve`.
-/// A file that cannot be renamed stays, and takes only that partition offline.
-pub fn rename_former_files(disk: &dyn Disk, dir: &Path) {
-    for number in 0..FILES {
-        let former = dir.join(format!("reserve-{number}"));
-        // A partition's folder cannot be opened for writing.
-        if disk.open(&former, Mode::Write).is_ok() {
-            let _ = disk.rename(&former, &path_in(dir, number));
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use chronik_fakes::disk::MemoryDisk;

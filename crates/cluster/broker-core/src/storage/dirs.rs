@@ -31,14 +31,12 @@ pub(super) fn metadata_dir(config: &NodeConfig) -> usize {
 /// # Errors
 /// It is in use, or the disk fails.
 pub fn lock(files: &Arc<Files>, path: &Path) -> Result<LogDir, StorageError> {
-    let log_dir = LogDir::open(files, path).map_err(|error| match error {
+    LogDir::open(files, path).map_err(|error| match error {
         LogError::Io { ref source, .. } if source.kind() == std::io::ErrorKind::WouldBlock => {
             StorageError::InUse { path: path.to_owned() }
         }
         other => StorageError::Log(other),
-    })?;
-    chronik_quorum::reserve::rename_former_files(&**files.disk(), path);
-    Ok(log_dir)
+    })
 }
 
 /// Checks that a formatted directory belongs to this node and cluster.

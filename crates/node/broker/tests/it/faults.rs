@@ -54,11 +54,8 @@ fn why_unserved(node: &Node, topic: &str) -> Option<Unserved> {
 }
 
 #[test]
-fn a_topic_may_have_the_name_of_the_former_reserve_files() {
+fn a_topic_may_have_the_name_of_the_reserve_files() {
     let disk = MemoryDisk::new(1);
-    drop(node(&disk, &[]));
-    disk.open(Path::new("/data/reserve-0"), Mode::Create).unwrap();
-    disk.kill();
     let (node, env) = start(NodeOptions { reserve_bytes: 8000, ..options(&disk, &[]) });
     let mut client = Client::new(&node, Listener::Broker);
     create(&mut client, "reserve", &[]);
