@@ -1,39 +1,60 @@
-# The images that `cargo xtask image` writes without an engine, for where there is one. In the checkout's root:
+# Builds the images with a container engine. In the checkout's root:
 #   docker build --file deploy/Dockerfile --tag chronik .
 #   docker build --file deploy/Dockerfile --tag chronik-compat --target compat .
+#
+# `cargo xtask image` decides an image's files, and the stages from `base` on decide its configuration. It reads them
+# too (xtask/src/image/config.rs), so write each instruction on one line, without variables, and commands as JSON.
 FROM rust:1-bookworm AS build
+RUN apt-get update && apt-get install --yes busybox-static
 WORKDIR /src
 COPY . .
-RUN cargo build --release --locked --features ring && mkdir -p /root-fs/etc/ssl/certs /data \
-    && strip -o /root-fs/chronik target/release/chronik \
-    && ldd /root-fs/chronik | grep -o '/[^ ]*' | xargs cp --parents --target-directory /root-fs \
-    && cp /etc/ssl/certs/ca-certificates.crt /root-fs/etc/ssl/certs/
-# A new volume gets the owner and the mode of the directory that it is mounted on.
-RUN cd /root-fs && mkdir -m 1777 tmp && mkdir -p var/lib/kafka/data bitnami/kafka/data \
-    && chown -R 1000:0 var/lib/kafka && chown -R 1001:0 bitnami && chmod -R 775 var/lib/kafka bitnami
+RUN cargo build --release --locked --package chronik --package xtask --features chronik/ring
+# xtask needs a Git repository, and `.dockerignore` leaves out the checkout's.
+RUN git init --quiet && for variant in "" --compat --for-tests --for-strimzi; do \
+        target/release/xtask image --binary target/release/chronik --out /images $variant || exit; \
+    done
 
-FROM build AS build-compat
-RUN apt-get update && apt-get install --yes busybox-static && bash deploy/compat-image/install /root-fs /bin/busybox
+FROM scratch AS base
+STOPSIGNAL SIGTERM
 
-FROM scratch AS compat
-COPY --from=build-compat /root-fs /
-COPY --from=build --chown=65532:65532 /data /var/lib/chronik
+# It starts as root, and the node becomes the owner of its data. Kafka's images have no health check, and run any
+# command. Compose hands their anonymous volume on only to an image that declares it too.
+FROM base AS compat
+COPY --from=build /images/rootfs-compat /
 WORKDIR /
 ENV CHRONIK_IMAGE=compat KAFKA_HOME=/opt/kafka PATH=/bin:/usr/local/bin:/opt/kafka/bin
 VOLUME /var/lib/kafka/data
 EXPOSE 9092
-STOPSIGNAL SIGTERM
 CMD ["/etc/kafka/docker/run"]
 
-FROM scratch
-COPY --from=build /root-fs /
-COPY --from=build --chown=65532:65532 /data /var/lib/chronik
+# The operator passes the script as the container's arguments, so there is no entry point. Its file says everything, so
+# the defaults of `CHRONIK_IMAGE` are not wanted.
+FROM base AS strimzi
+COPY --from=build /images/rootfs-strimzi /
+USER 1001
+WORKDIR /opt/kafka
+ENV KAFKA_HOME=/opt/kafka PATH=/
+HEALTHCHECK NONE
+CMD ["/opt/kafka/kafka_run.sh"]
+
+FROM base AS plain-defaults
+ENV CHRONIK_IMAGE=plain PATH=/bin:/usr/bin:/usr/sbin
+HEALTHCHECK --interval=10s CMD ["/chronik", "health"]
+
+# Run as root, because Testcontainers' modules write scripts to root-owned directories, and without a volume, because
+# tests do not keep their data. Expose no ports: the modules name their own, and under Podman the Node module waits
+# forever for any other port that the image exposes.
+FROM plain-defaults AS test
+COPY --from=build /images/rootfs-test /
+# The Python module writes ZooKeeper files to the working directory, which therefore must not be the data directory.
+WORKDIR /tmp
+CMD ["/etc/kafka/docker/run"]
+
+FROM plain-defaults AS chronik
+COPY --from=build /images/rootfs /
 USER 65532:65532
 WORKDIR /var/lib/chronik
-ENV CHRONIK_IMAGE=plain PATH=/bin:/usr/bin:/usr/sbin
 VOLUME /var/lib/chronik
 EXPOSE 9092 9093 9404
-STOPSIGNAL SIGTERM
-HEALTHCHECK --interval=10s CMD ["/chronik", "health"]
 ENTRYPOINT ["/chronik"]
 CMD ["start"]

@@ -166,11 +166,18 @@ def example(package, name):
     return pathlib.Path(_cargo_metadata(ROOT, "--no-deps")["target_directory"]) / "debug/examples" / name
 
 
+@functools.cache
+def xtask_binary():
+    """Returns CHRONIK_XTASK, or builds xtask."""
+    if program := os.environ.get("CHRONIK_XTASK"):
+        return pathlib.Path(program).resolve()
+    subprocess.run(["cargo", "build", "--quiet", "--package", "xtask"], cwd=ROOT, check=True)
+    return pathlib.Path(_cargo_metadata(ROOT, "--no-deps")["target_directory"]) / "debug/xtask"
+
+
 def xtask(*args, is_shipped):
     """Runs an xtask command that packages a binary: the one that is shipped, which it builds, or the one under test."""
-    program = os.environ.get("CHRONIK_XTASK")
-    command = [os.path.abspath(program)] if program else ["cargo", "xtask"]
-    return _run([*command, *args, *([] if is_shipped else ["--binary", chronik_binary()])], cwd=ROOT)
+    return _run([xtask_binary(), *args, *([] if is_shipped else ["--binary", chronik_binary()])], cwd=ROOT)
 
 
 @functools.cache

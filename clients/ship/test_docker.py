@@ -2,6 +2,7 @@
 
 import json
 import shutil
+import tarfile
 import urllib.request
 
 import pytest
@@ -105,27 +106,46 @@ def test_node_tiers_to_s3_over_tls_once_the_stores_ca_is_among_the_images_roots(
                     lambda: chronik(f"tier cat orders --url {url}", expect=None) == records, every=0.5)
 
 
-def test_compose_file_of_a_clone_builds_its_image(servers, release):
-    """Rust's image cannot be pulled. Its stand-in has this machine's tools, and a `cargo` that copies the binary."""
-    docker, base, clone = Docker(servers), servers.directory / "base", servers.directory / "clone"
-    docker("load", "--input", release("chronik-compat-image-*"))
+def build_stand_in_for_rust(docker, base):
+    """Rust's image cannot be pulled. Its stand-in has this machine's tools, and a `cargo` that copies the binaries."""
     (tools := base / "root/usr/local/bin").mkdir(parents=True)
-    scripts = {"cargo": "mkdir -p target/release && cp /chronik target/release", "strip": 'cp "$3" "$2"', "apt-get": ""}
-    for name, script in scripts.items():
+    programs = [install.xtask_binary(), *map(shutil.which, ("getconf", "git", "ldd", "objcopy", "objdump"))]
+    for program in programs:
+        shutil.copy(program, tools)
+    proc.run(["sh", "-c", "ldd root/usr/local/bin/* | grep -o '\\s/[^ ]*' | xargs cp --parents -t root"], cwd=base)
+    (base / "root/metadata.json").write_text(
+        proc.run(["cargo", "metadata", "--format-version=1", "--no-deps"], cwd=install.ROOT))
+    # xtask looks for the checkout where it was compiled.
+    cargo = f"""[ "$1" = metadata ] && exec cat /metadata.json
+        mkdir -p target/release '{install.ROOT.parent}' && cp /chronik /usr/local/bin/xtask target/release
+        ln -s "$PWD" '{install.ROOT}'"""
+    for name, script in {"cargo": cargo, "apt-get": ""}.items():
         (tools / name).write_text(f"#!/bin/sh\n{script}\n")
         (tools / name).chmod(0o755)
-    for name in ("cp", "xargs", "ldd"):
-        shutil.copy(shutil.which(name), tools)
-    proc.run(["sh", "-c", "ldd /bin/cp | grep -o '/[^ ]*' | xargs cp --parents -t root"], cwd=base)
     (base / "Dockerfile").write_text("FROM chronik-compat\nCOPY root /\nENV PATH=/usr/local/bin:/bin\n")
     docker("build", "--tag=rust:1-bookworm", base)
+
+
+def test_compose_file_of_a_clone_builds_its_image(servers, release):
+    def describe(image):
+        config = json.loads(docker("image", "inspect", image))[0]["Config"]
+        docker("export", "--output", exported := servers.directory / "files.tar", docker("create", image).strip())
+        with tarfile.open(exported) as files:
+            listing = {file.name: (file.uid, file.gid, file.mode, file.linkname) for file in files}
+        # The builder adds `Image` and orders `Env` in its own way, and only xtask knows the version for the labels.
+        return {**config, "Env": sorted(config["Env"]), "Image": None, "Labels": None}, listing
+
+    docker, clone = Docker(servers), servers.directory / "clone"
+    docker("load", "--input", release("chronik-compat-image-*"))
+    build_stand_in_for_rust(docker, servers.directory / "base")
     shutil.copytree(install.ROOT / "deploy", clone / "deploy")
     file = shutil.copy(install.ROOT / "docker-compose.cluster.yml", clone)
     proc.run(["docker-compose", "-f", file, "up", "--wait"], env=docker.env)
 
-    docker("build", "--file=deploy/Dockerfile", "--target=compat", "--tag=built", ".", cwd=clone)
-    listing = "stat -c '%n %u:%g %a' /tmp /bitnami/* /var/lib/* /var/lib/*/* /bin/* /opt/*/*/*; env | grep -v HOSTNAME"
-    built, released = (docker("run", "--rm", image, "sh", "-c", listing) for image in ("built", "chronik-compat"))
-    assert built == released
-    docker("run", "--detach", "--name=bare", "built")
+    for image in ("chronik", "chronik-test", "chronik-strimzi", "chronik-compat"):
+        target = image.removeprefix("chronik-")
+        docker("build", "--file=deploy/Dockerfile", f"--target={target}", f"--tag=built-{target}", ".", cwd=clone)
+        docker("load", "--input", release(f"{image}-image-*"))
+        assert describe(f"built-{target}") == describe(image)
+    docker("run", "--detach", "--name=bare", "built-compat")
     docker("exec", "bare", "kafka-topics", "--bootstrap-server=localhost:9092", "--list")

@@ -68,7 +68,7 @@ impl Blob {
 pub fn image(contents: &Contents, label: &Label) -> Result<Vec<u8>> {
     let Label { kind, name, version } = label;
     let layer = Blob::new(layer(contents)?);
-    let config = Blob::new(serde_json::to_vec(&config::config(&layer.digest, *kind, version))?);
+    let config = Blob::new(serde_json::to_vec(&config::config(&layer.digest, *kind, version)?)?);
     let manifest = Blob::new(serde_json::to_vec(&json!({
         "schemaVersion": 2,
         "mediaType": MANIFEST,

@@ -1,7 +1,11 @@
-//! The image's metadata: the command, the user, and the data's location. `deploy/Dockerfile` says the same.
+//! The image's metadata. Its command, user, environment and so on are read from its stage in `deploy/Dockerfile`.
+//!
+//! The parser knows only the forms that the stages use, and refuses other instructions.
 
+use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
 
+const DOCKERFILE: &str = include_str!("../../../deploy/Dockerfile");
 /// The path of the binary in the image.
 pub const PROGRAM: &str = "chronik";
 /// The path of the data directory in the image.
@@ -67,65 +71,78 @@ impl Label {
 }
 
 /// The image's configuration (OCI image specification), for a layer whose uncompressed digest is `layer`.
-pub fn config(layer: &str, kind: Kind, version: &str) -> Value {
+pub fn config(layer: &str, kind: Kind, version: &str) -> Result<Value> {
     let mut config = json!({
-        "Env": ["CHRONIK_IMAGE=plain", "PATH=/bin:/usr/bin:/usr/sbin"],
-        "WorkingDir": format!("/{DATA}"),
-        "Healthcheck": { "Test": ["CMD", format!("/{PROGRAM}"), "health"], "Interval": 10_000_000_000_u64 },
-        "StopSignal": "SIGTERM",
+        "Healthcheck": null,
         "Labels": {
             "org.opencontainers.image.title": "chronik",
             "org.opencontainers.image.version": version,
             "org.opencontainers.image.licenses": "Apache-2.0",
         },
     });
-    match kind {
-        Kind::Plain => {
-            config["User"] = format!("{USER}:{USER}").into();
-            config["Entrypoint"] = json!([format!("/{PROGRAM}")]);
-            config["Cmd"] = json!(["start"]);
-            config["ExposedPorts"] = json!({ "9092/tcp": {}, "9093/tcp": {}, "9404/tcp": {} });
-            config["Volumes"] = json!({ format!("/{DATA}"): {} });
-        }
-        // It starts as root, and the node becomes the owner of its data. Kafka's images have no health check, and run
-        // any command. Compose hands their anonymous volume on only to an image that declares it too.
-        Kind::Compat => {
-            config["Env"] = json!([
-                "CHRONIK_IMAGE=compat",
-                "KAFKA_HOME=/opt/kafka",
-                "PATH=/bin:/usr/local/bin:/opt/kafka/bin"
-            ]);
-            config["WorkingDir"] = "/".into();
-            config["Cmd"] = json!(["/etc/kafka/docker/run"]);
-            config["Healthcheck"] = Value::Null;
-            config["ExposedPorts"] = json!({ "9092/tcp": {} });
-            config["Volumes"] = json!({ "/var/lib/kafka/data": {} });
-        }
-        // Run as root, because Testcontainers' modules write scripts to root-owned directories, and without a volume,
-        // because tests do not keep their data. Expose no ports: the modules name their own, and under Podman the Node
-        // module waits forever for any other port that the image exposes.
-        Kind::ForTests => {
-            config["Cmd"] = json!(["/etc/kafka/docker/run"]);
-            // The Python module writes ZooKeeper files to the working directory, which therefore must not be the data
-            // directory.
-            config["WorkingDir"] = "/tmp".into();
-        }
-        // The operator passes the script as the container's arguments, so there is no entry point. Its file says
-        // everything, so the defaults of `CHRONIK_IMAGE` are not wanted.
-        Kind::ForStrimzi => {
-            config["User"] = "1001".into();
-            config["Env"] = json!(["KAFKA_HOME=/opt/kafka", "PATH=/"]);
-            config["WorkingDir"] = "/opt/kafka".into();
-            config["Cmd"] = json!(["/opt/kafka/kafka_run.sh"]);
-            config["Healthcheck"] = json!({ "Test": ["NONE"] });
-        }
-    }
-    json!({
+    apply_stage(&mut config, kind.name().trim_start_matches("chronik-")).context("read deploy/Dockerfile")?;
+    Ok(json!({
         "architecture": ARCHITECTURE,
         "os": "linux",
         "created": "1970-01-01T00:00:00Z",
         "config": config,
         "rootfs": { "type": "layers", "diff_ids": [layer] },
         "history": [{ "created": "1970-01-01T00:00:00Z", "created_by": "cargo xtask image" }],
+    }))
+}
+
+/// Adds the settings of a stage, and of the stages that it derives from.
+fn apply_stage(config: &mut Value, stage: &str) -> Result<()> {
+    let (parent, body) = DOCKERFILE
+        .split("\nFROM ")
+        .find_map(|text| text.split_once(&format!(" AS {stage}\n")))
+        .with_context(|| format!("there is no stage {stage}"))?;
+    if parent != "scratch" {
+        apply_stage(config, parent)?;
+    }
+    let is_setting =
+        |line: &&str| !(line.is_empty() || line.starts_with('#') || line.starts_with("COPY --from=build "));
+    for line in body.lines().filter(is_setting) {
+        let (key, value) = setting(line).with_context(|| format!("parse `{line}`"))?;
+        ensure!(config[key].is_null(), "the stage {stage} sets {key} a second time: set it on one line");
+        config[key] = value;
+    }
+    Ok(())
+}
+
+/// Returns the key and the value that an instruction sets.
+fn setting(line: &str) -> Result<(&'static str, Value)> {
+    let (instruction, rest) = line.split_once(' ').context("an argument is missing")?;
+    let words = rest.split_whitespace();
+    Ok(match instruction {
+        "USER" => ("User", rest.into()),
+        "WORKDIR" => ("WorkingDir", rest.into()),
+        "STOPSIGNAL" => ("StopSignal", rest.into()),
+        "ENV" => ("Env", words.collect()),
+        "VOLUME" => ("Volumes", words.map(|path| (path, json!({}))).collect()),
+        "EXPOSE" => ("ExposedPorts", words.map(|port| (format!("{port}/tcp"), json!({}))).collect()),
+        "ENTRYPOINT" => ("Entrypoint", serde_json::from_str(rest)?),
+        "CMD" => ("Cmd", serde_json::from_str(rest)?),
+        "HEALTHCHECK" if rest == "NONE" => ("Healthcheck", json!({ "Test": ["NONE"] })),
+        "HEALTHCHECK" => {
+            let parts = rest.strip_prefix("--interval=").and_then(|rest| rest.split_once("s CMD "));
+            let (seconds, command) = parts.context("write it as --interval=10s CMD [...]")?;
+            let test = [vec!["CMD"], serde_json::from_str(command)?].concat();
+            ("Healthcheck", json!({ "Test": test, "Interval": seconds.parse::<u64>()? * 1_000_000_000 }))
+        }
+        _ => bail!("add files in contents.rs, and other instructions to this parser"),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_variant_has_a_stage_and_the_plain_images_user_owns_its_volume() {
+        let [plain, ..] = [Kind::Plain, Kind::Compat, Kind::ForTests, Kind::ForStrimzi]
+            .map(|kind| config("layer", kind, "1.0").unwrap()["config"].take());
+        assert_eq!(plain["User"], format!("{USER}:{USER}"));
+        assert_eq!(plain["Volumes"], json!({ format!("/{DATA}"): {} }));
+    }
 }
