@@ -131,8 +131,6 @@ def pytest_unconfigure(config):
     print(f"\n{'suite':20} {'seconds':>8} {'CPU':>8}")
     for name, (wall, cpu) in [*rows, ("total", map(sum, zip(*SECONDS.values())))]:
         print(f"{name:20} {wall:8.1f} {cpu:8.1f}")
-    if path := os.environ.get("CHRONIK_SUITE_TIMES"):
-        pathlib.Path(path).write_text("".join(f"{name}\t{wall:.1f}\n" for name, (wall, _) in rows))
 
 
 @pytest.fixture(scope="module", autouse=True)

@@ -161,18 +161,16 @@ def elections():
 
 @functools.cache
 def example(package, name):
-    """Builds an example program of a crate in the dev profile. `cargo test` has usually built it already."""
+    """Returns an example program of a crate from the folder CHRONIK_EXAMPLES, or builds it in the dev profile."""
+    if folder := os.environ.get("CHRONIK_EXAMPLES"):
+        return pathlib.Path(folder).resolve() / name
     subprocess.run(["cargo", "build", "--quiet", "--package", package, "--example", name], cwd=ROOT, check=True)
     return pathlib.Path(_cargo_metadata(ROOT, "--no-deps")["target_directory"]) / "debug/examples" / name
 
 
-@functools.cache
 def xtask_binary():
-    """Returns CHRONIK_XTASK, or builds xtask."""
-    if program := os.environ.get("CHRONIK_XTASK"):
-        return pathlib.Path(program).resolve()
-    subprocess.run(["cargo", "build", "--quiet", "--package", "xtask"], cwd=ROOT, check=True)
-    return pathlib.Path(_cargo_metadata(ROOT, "--no-deps")["target_directory"]) / "debug/xtask"
+    """Returns xtask."""
+    return _program("CHRONIK_XTASK", "xtask")
 
 
 def xtask(*args, is_shipped):

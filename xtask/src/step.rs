@@ -1,10 +1,14 @@
 //! One timed step of a longer task. If it fails, the error gives the command line that repeats it.
 
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, ExitStatus};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
+
+/// The unit of the times in `/proc`.
+const CLOCK_TICK: Duration = Duration::from_millis(10);
 
 /// A command to run in the root of the checkout.
 #[derive(Clone)]
@@ -13,6 +17,13 @@ pub struct Step {
     pub program: String,
     pub arguments: Vec<String>,
     pub environment: Vec<(String, String)>,
+}
+
+/// What a step has taken. `cpu` is zero on systems other than Linux.
+#[derive(Clone, Copy)]
+pub struct Cost {
+    pub wall: Duration,
+    pub cpu: Duration,
 }
 
 /// A step's claim on the processors.
@@ -90,29 +101,46 @@ impl Step {
         command
     }
 
-    /// Runs the step with inherited stdout and stderr, and returns how long it took.
-    pub fn run(&self, root: &Path) -> Result<Duration> {
+    /// Runs the step with inherited stdout and stderr.
+    pub fn run(&self, root: &Path) -> Result<Cost> {
         eprintln!("\n== {}: {}", self.name, self.line());
-        let start = Instant::now();
-        let status = self.command(root).status().with_context(|| format!("run {}", self.program))?;
-        let took = start.elapsed();
-        if !status.success() {
-            bail!("{} failed after {} ({status}); repeat it with: {}", self.name, seconds(took), self.line());
-        }
-        eprintln!("== {}: ok in {}", self.name, seconds(took));
-        Ok(took)
+        let (status, cost) =
+            measure(&mut self.command(root)).with_context(|| format!("run {}", self.program))?;
+        let took = seconds(cost.wall);
+        ensure!(
+            status.success(),
+            "{} failed after {took} ({status}); repeat it with: {}",
+            self.name,
+            self.line()
+        );
+        eprintln!("== {}: ok in {took}", self.name);
+        Ok(cost)
     }
 
     /// Runs the step at the lowest priority, beside others. Its output is shown only if it fails.
-    pub fn run_aside(&self, root: &Path) -> Result<Duration> {
-        let start = Instant::now();
-        let output = self.at(Priority::Lowest).command(root).output().context("run setpriv")?;
-        if !output.status.success() {
-            let [out, err] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
-            bail!("{out}{err}\n{} failed ({}); repeat it with: {}", self.name, output.status, self.line());
+    pub fn run_aside(&self, root: &Path) -> Result<Cost> {
+        let output = tempfile::NamedTempFile::new()?;
+        let mut command = self.at(Priority::Lowest).command(root);
+        command.stdout(output.as_file().try_clone()?).stderr(output.as_file().try_clone()?);
+        let (status, cost) = measure(&mut command).context("run setpriv")?;
+        if !status.success() {
+            let output = String::from_utf8_lossy(&std::fs::read(output)?).into_owned();
+            bail!("{output}\n{} failed ({status}); repeat it with: {}", self.name, self.line());
         }
-        Ok(start.elapsed())
+        Ok(cost)
     }
+}
+
+/// Runs a command to its end.
+fn measure(command: &mut Command) -> Result<(ExitStatus, Cost)> {
+    let start = Instant::now();
+    let mut child = command.spawn()?;
+    // Until a process is reaped, Linux shows its times, and those of the descendants that it has waited for.
+    waitid(WaitId::Pid(Pid::from_child(&child)), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT)?;
+    let stat = std::fs::read_to_string(format!("/proc/{}/stat", child.id())).unwrap_or_default();
+    let times = stat.rsplit(')').next().unwrap_or_default().split_whitespace().skip(11).take(4);
+    let ticks: u32 = times.filter_map(|ticks| ticks.parse::<u32>().ok()).sum();
+    Ok((child.wait()?, Cost { wall: start.elapsed(), cpu: CLOCK_TICK * ticks }))
 }
 
 /// The options that choose among the steps of a task.

@@ -1,0 +1,115 @@
+//! The table at the end of CI: what each step has cost, beside its budget.
+//!
+//! Budgets count CPU time and code, which depend little on what else a machine does. A slower processor exceeds them all
+//! alike, so they never fail a run. Each table is also appended to `ci-times.tsv` in the target directory.
+
+use std::fs::{self, OpenOptions};
+use std::io::Write;
+use std::path::Path;
+use std::time::{Duration, SystemTime};
+
+use anyhow::{Context, Result};
+
+use crate::step::Cost;
+
+/// The CPU seconds of each step after a change in the lowest crate, on the machine of docs/design/build.md.
+const BUDGETS: [(&str, u64); 14] = [
+    ("test", 0),
+    ("tidy", 0),
+    ("format", 0),
+    ("deny", 0),
+    ("ship", 0),
+    ("helm", 0),
+    ("clients", 0),
+    ("clippy", 0),
+    ("optimized-tests", 0),
+    ("elections", 0),
+    ("seeds", 0),
+    ("scenarios", 0),
+    ("planted", 0),
+    ("macos", 0),
+];
+/// The size of the development build in MB, which is the same on every machine of a kind.
+const BINARY_MB: u64 = 0;
+
+struct Row {
+    name: &'static str,
+    wall: Option<Duration>,
+    used: u64,
+    budget: u64,
+    unit: &'static str,
+}
+
+/// Prints the table and keeps it. `wall` is the time of the whole run, in which steps overlap.
+pub fn report(target_dir: &Path, costs: &[(&'static str, Cost)], wall: Duration) -> Result<()> {
+    let mut rows = step_rows(costs);
+    let (used, budget) = (rows.iter().map(|row| row.used).sum(), rows.iter().map(|row| row.budget).sum());
+    rows.push(Row { name: "all", wall: Some(wall), used, budget, unit: "CPU s" });
+    if let Ok(binary) = fs::metadata(target_dir.join("debug/chronik")) {
+        let used = binary.len() / 1_000_000;
+        rows.push(Row { name: "binary", wall: None, used, budget: BINARY_MB, unit: "MB" });
+    }
+
+    let path = target_dir.join("ci-times.tsv");
+    let file = OpenOptions::new().create(true).append(true).open(&path);
+    let mut file = file.with_context(|| format!("open {}", path.display()))?;
+    let now = SystemTime::UNIX_EPOCH.elapsed()?.as_secs();
+    eprintln!("\n{:<15} {:>7} {:>6} {:>6}", "step", "seconds", "used", "budget");
+    for Row { name, wall, used, budget, unit } in &rows {
+        let wall = wall.map(|wall| wall.as_secs().to_string()).unwrap_or_default();
+        eprintln!("{name:<15} {wall:>7} {used:>6} {budget:>6} {unit}");
+        writeln!(file, "{now}\t{name}\t{wall}\t{used}\t{unit}")?;
+    }
+    eprintln!("\n{}", verdict(&rows));
+    Ok(())
+}
+
+/// Returns a row for each name that has run. Steps of the same name are added up.
+fn step_rows(costs: &[(&'static str, Cost)]) -> Vec<Row> {
+    let mut rows = Vec::new();
+    for (name, budget) in BUDGETS {
+        let runs = || costs.iter().filter(move |(step, _)| *step == name).map(|(_, cost)| cost);
+        if runs().next().is_some() {
+            let used = runs().map(|cost| cost.cpu).sum::<Duration>().as_secs();
+            rows.push(Row {
+                name,
+                wall: Some(runs().map(|cost| cost.wall).sum()),
+                used,
+                budget,
+                unit: "CPU s",
+            });
+        }
+    }
+    rows
+}
+
+fn verdict(rows: &[Row]) -> String {
+    let over: Vec<&str> = rows.iter().filter(|row| row.used > row.budget).map(|row| row.name).collect();
+    if over.is_empty() {
+        return "Nothing is over its budget.".to_owned();
+    }
+    format!(
+        "Over budget: {}. A first run or a slow machine explains that; otherwise find the cause.",
+        over.join(", ")
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_step_has_a_budget() {
+        let mut names: Vec<&str> = super::super::ci_steps().iter().map(|step| step.name).collect();
+        names.dedup();
+        assert_eq!(names, BUDGETS.map(|(name, _)| name));
+    }
+
+    #[test]
+    fn steps_of_one_name_share_their_budget() {
+        let (name, budget) = BUDGETS[0];
+        let cost = (name, Cost { wall: Duration::ZERO, cpu: Duration::from_secs(budget) });
+        assert!(verdict(&step_rows(&[cost])).starts_with("Nothing"));
+        assert!(verdict(&step_rows(&[cost, cost])).starts_with("Over budget: test."));
+    }
+}
