@@ -1,12 +1,11 @@
 //! Fuzzes the payload of PushTelemetry. Decoding allocates in proportion to the input, what is forwarded decodes to the
 //! same metrics, and the metrics page gets only distinct series under the clients' prefix.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use chronik_telemetry::otlp::Payload;
 use chronik_telemetry::{Origin, Page, Selection};
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedSet};
 
 /// How the lines begin that are no pushed series.
 const OTHER_LINES: [&str; 4] = ["# HELP ", "# TYPE ", "# EOF", "chronik_client_"];
@@ -30,7 +29,7 @@ pub(crate) fn run(bytes: &[u8]) {
     let mut page = Page::new(20);
     page.push(&origin, &Selection::of([], &origin), &payload, Duration::ZERO);
     let text = page.render(Duration::ZERO).into_text();
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     for line in text.lines().filter(|line| !OTHER_LINES.iter().any(|start| line.starts_with(start))) {
         let (series, value) = line.rsplit_once(' ').expect("a line has a value");
         assert!(series.starts_with("kafka_client_") && seen.insert(series), "{line}");

@@ -1,4 +1,5 @@
-//! One mechanism for each job: only the client builds requests for records, and only `Backoff` doubles a pause.
+//! One mechanism for each job: only the client builds requests for records, only `Backoff` doubles a pause, and ordered
+//! maps are those of `chronik_types`.
 //!
 //! The quorum and the replica fetcher have protocols of their own. So has a mirror: it fetches as a replica does, and
 //! forwards a batch once, leaving retries to its producer. The simulation, its operator, the benchmark and tests
@@ -28,6 +29,9 @@ const BUILDERS: [&str; 9] = [
 const DOUBLERS: [&str; 3] =
     ["crates/base/runtime/src/backoff.rs", "crates/cluster/raft/", "crates/testing/sim/"];
 
+/// Who may use the standard library's B-trees: the crates below or beside `types`.
+const B_TREES: [&str; 3] = ["crates/base/os/", "crates/protocol/codegen/", "crates/testing/sim-world/"];
+
 pub fn check(repo: &Repo) -> Result<Vec<Finding>> {
     let mut findings = Vec::new();
     for file in repo.files_ending(".rs").filter(|file| file.starts_with("crates/") && !is_test_file(file)) {
@@ -44,6 +48,13 @@ pub fn check(repo: &Repo) -> Result<Vec<Finding>> {
             code.lines().enumerate().filter(|(_, line)| !is_among(&DOUBLERS) && doubles_pause(line))
         {
             findings.push(Finding::new(file, index + 1, "doubles a pause", "use `chronik_runtime::backoff`"));
+        }
+        if let Some(at) = code.find("BTree")
+            && !is_among(&B_TREES)
+        {
+            let remedy =
+                "use `chronik_types::SortedMap` or `SortedSet`, which compile in a third of the time";
+            findings.push(Finding::new(file, line_of(code, at), "uses a B-tree", remedy));
         }
     }
     Ok(findings)

@@ -5,7 +5,7 @@
 //! `DynamicBrokerConfig.validateConfigs`, with two differences. An unknown broker key is rejected (Kafka keeps it for
 //! plugins). So is a newly set value that needs a feature Chronik does not implement ([`check_supported`]).
 
-use std::collections::BTreeMap;
+use chronik_types::SortedMap;
 
 use super::checks::violations;
 use super::concern::{Concern, concern};
@@ -180,7 +180,7 @@ fn conflicts(resource: Resource, overrides: &dyn Lookup, layers: &Layers<'_>) ->
     }
 }
 
-type Overrides<'a> = BTreeMap<&'a str, &'a str>;
+type Overrides<'a> = SortedMap<&'a str, &'a str>;
 
 fn check_each(resource: Resource, overrides: &Overrides<'_>) -> Result<(), ConfigError> {
     overrides.iter().try_for_each(|(name, value)| {
@@ -501,7 +501,7 @@ mod tests {
                 "log.cleaner.dedupe.buffer.size needs over 1 MiB for each of log.cleaner.threads"
             );
         }
-        let cluster: BTreeMap<&str, &str> = [("log.cleaner.dedupe.buffer.size", "2097153")].into();
+        let cluster: SortedMap<&str, &str> = [("log.cleaner.dedupe.buffer.size", "2097153")].into();
         let layers = Layers { cluster: &cluster, ..Layers::none() };
         check_overrides(Resource::Broker, [("log.cleaner.threads", "1")], &layers).unwrap();
         check_overrides(Resource::Broker, [("log.cleaner.threads", "3")], &layers).unwrap_err();

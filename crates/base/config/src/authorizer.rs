@@ -85,12 +85,13 @@ impl AuthorizerConfig {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
+
+    use chronik_types::SortedMap;
 
     use super::*;
 
     fn resolve(file: &[(&str, &str)]) -> Result<Option<AuthorizerConfig>, ConfigError> {
-        AuthorizerConfig::resolve(&file.iter().copied().collect::<BTreeMap<&str, &str>>())
+        AuthorizerConfig::resolve(&file.iter().copied().collect::<SortedMap<&str, &str>>())
     }
 
     #[test]

@@ -4,8 +4,9 @@
 //! broker's configuration changes. Resolving cannot fail, because values were validated when they were set. The node's
 //! identity and the settings that need a restart are in [`super::NodeConfig`].
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
+
+use chronik_types::SortedMap;
 
 use super::quota::{QuotaWindows, quota_windows};
 use super::security::of_listener;
@@ -60,7 +61,7 @@ settings! { Reader, Broker;
         /// Per second.
         pub connection_rate_max: u32 = unless_zero(read.get(key!("max.connection.creation.rate"))),
         /// Per-listener limits by listener name. They apply in addition to the broker-wide limits.
-        pub listeners: BTreeMap<Arc<str>, ListenerLimits> = listener_limits(read.layers, security),
+        pub listeners: SortedMap<Arc<str>, ListenerLimits> = listener_limits(read.layers, security),
         /// With `None`, idle connections are never closed.
         pub idle_ms_max: Option<u64> = "connections.max.idle.ms",
         pub receive_buffer: BufferSize = "socket.receive.buffer.bytes",
@@ -180,7 +181,7 @@ fn per_ip_overrides(read: &Reader<'_>) -> Vec<(Arc<str>, u32)> {
     entries.filter_map(|(host, limit)| Some((host.trim().into(), limit.trim().parse().ok()?))).collect()
 }
 
-fn listener_limits(layers: &Layers<'_>, security: &SecurityConfig) -> BTreeMap<Arc<str>, ListenerLimits> {
+fn listener_limits(layers: &Layers<'_>, security: &SecurityConfig) -> SortedMap<Arc<str>, ListenerLimits> {
     let listeners = security.listeners().map(|(name, _)| {
         let own = |key| Some(unless_zero(layers.set(&of_listener(name, key))?.to_string().parse().ok()?));
         let limits = ListenerLimits {

@@ -243,12 +243,13 @@ fn check_intervals(layers: &Layers<'_>, kind: &str) -> Result<(), ConfigError> {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
+
+    use chronik_types::SortedMap;
 
     use super::*;
 
     fn checked(settings: &[(&'static str, &'static str)]) -> Result<(), String> {
-        let file: BTreeMap<&str, &str> = settings.iter().copied().collect();
+        let file: SortedMap<&str, &str> = settings.iter().copied().collect();
         check_values(&Layers { file: &file, ..Layers::none() }).map_err(|error| error.to_string())
     }
 

@@ -1,7 +1,8 @@
 //! The Kafka Connect cluster that the console shows.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
+
+use chronik_types::SortedMap;
 
 use super::setting::{FileReader, key, settings};
 use super::{ConfigError, Secret};
@@ -44,7 +45,7 @@ impl ConnectConfig {
     }
 
     /// Returns the `ssl.*` settings of a client.
-    pub fn tls(&self) -> BTreeMap<&str, &str> {
+    pub fn tls(&self) -> SortedMap<&str, &str> {
         let all = [
             ("ssl.truststore.location", self.truststore.as_deref()),
             ("ssl.truststore.password", self.truststore_password.as_ref().map(Secret::reveal)),
@@ -63,7 +64,7 @@ mod tests {
     fn the_url_is_whole_has_no_password_and_ignores_no_trust_store() {
         let of = |url| {
             let keys =
-                BTreeMap::from([(URL, url), ("chronik.console.connect.ssl.truststore.location", "ca.pem")]);
+                SortedMap::from([(URL, url), ("chronik.console.connect.ssl.truststore.location", "ca.pem")]);
             ConnectConfig::resolve(&FileReader(&keys))
         };
         assert_eq!(&*of("https://a:8083/connect/").unwrap().unwrap().url, "https://a:8083/connect");

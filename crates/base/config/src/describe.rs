@@ -4,7 +4,8 @@
 //! reports no chain and the source as default even if one of its synonyms is set, and so do we.
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
+
+use chronik_types::SortedSet;
 
 use super::synonyms::{effective, fallback_keys, synonyms_of};
 use super::{Key, Layers, Lookup, NoOverrides, Scope, find, keys};
@@ -133,7 +134,7 @@ fn describe_listener_keys(layers: &Layers<'_>, names: Option<&[&str]>) -> Vec<De
         (layers.cluster, Source::DynamicDefaultBroker),
         (layers.file, Source::StaticBroker),
     ];
-    let set: BTreeSet<&str> = places.iter().flat_map(|(place, _)| place.set_names()).collect();
+    let set: SortedSet<&str> = places.iter().flat_map(|(place, _)| place.set_names()).collect();
     let wanted = set.into_iter().filter(|name| names.is_none_or(|names| names.contains(name)));
     let prefixed =
         wanted.filter_map(|name| Some((name, find(Scope::Broker, name).filter(|key| key.name != name)?)));

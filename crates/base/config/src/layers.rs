@@ -1,7 +1,8 @@
 //! Where a value can come from, in Kafka's order of precedence.
 
 use std::borrow::Borrow;
-use std::collections::BTreeMap;
+
+use chronik_types::SortedMap;
 
 use super::{Scope, Value, find};
 
@@ -25,9 +26,9 @@ impl Lookup for NoOverrides {
     }
 }
 
-impl<K: Borrow<str> + Ord, V: AsRef<str>> Lookup for BTreeMap<K, V> {
+impl<K: Borrow<str> + Ord, V: AsRef<str>> Lookup for SortedMap<K, V> {
     fn get(&self, name: &str) -> Option<&str> {
-        BTreeMap::get(self, name).map(AsRef::as_ref)
+        SortedMap::get(self, name).map(AsRef::as_ref)
     }
 
     fn set_names(&self) -> Vec<&str> {

@@ -64,7 +64,8 @@ impl LogDirsConfig {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
+
+    use chronik_types::SortedMap;
 
     use super::*;
 
@@ -72,7 +73,7 @@ mod tests {
     fn only_log_directories_can_be_cordoned() {
         let dirs = [PathBuf::from("/a"), PathBuf::from("/b/")];
         let cordoned = |value| {
-            let file: BTreeMap<&str, &str> = [("cordoned.log.dirs", value)].into();
+            let file: SortedMap<&str, &str> = [("cordoned.log.dirs", value)].into();
             let config = LogDirsConfig::resolve(&Layers { file: &file, ..Layers::none() });
             config.check(&dirs).ok().map(|()| dirs.each_ref().map(|dir| config.is_cordoned(dir)))
         };

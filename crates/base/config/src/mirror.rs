@@ -3,10 +3,11 @@
 //! A mirror is a set of cluster-wide broker settings, `chronik.mirror.NAME.*`. Its progress with a topic is no setting:
 //! see [`crate::MirroredTopic`].
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
+
+use chronik_types::{SortedMap, SortedSet};
 
 use crate::setting::{Reader, key, settings};
 use crate::stored::{MirrorSources, MirroredTopic, Stored};
@@ -33,7 +34,7 @@ settings! { Reader, Broker;
             .iter()
             .filter_map(|text| text.parse().ok())
             .collect(),
-        pub topic_settings: BTreeMap<String, String> = read
+        pub topic_settings: SortedMap<String, String> = read
             .get::<Vec<String>>(key!("chronik.mirror.NAME.topic.settings"))
             .iter()
             .filter_map(|pair| pair.split_once('='))
@@ -115,7 +116,7 @@ impl MirrorConfig {
 
     /// Reads all mirrors from the cluster-wide settings, sorted by name.
     pub fn all(cluster: &dyn Lookup) -> Vec<MirrorConfig> {
-        let names: BTreeSet<_> =
+        let names: SortedSet<_> =
             cluster.set_names().into_iter().filter_map(MirrorConfig::split).map(|(name, _)| name).collect();
         names.into_iter().filter_map(|name| MirrorConfig::named(name, cluster)).collect()
     }
@@ -295,7 +296,7 @@ mod tests {
 
     #[test]
     fn a_mirror_is_read_from_its_own_keys() {
-        let cluster = BTreeMap::from([
+        let cluster = SortedMap::from([
             ("chronik.mirror.old.bootstrap.servers", "a:1,b:2"),
             ("chronik.mirror.old.topic.settings", "retention.ms=-1"),
             ("chronik.mirror.gone.topics", "*"),

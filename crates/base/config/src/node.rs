@@ -233,7 +233,8 @@ fn check_quorum(quorum: &QuorumConfig, node_id: NodeId, is_controller: bool) -> 
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
+
+    use chronik_types::SortedMap;
 
     use super::*;
 
@@ -245,7 +246,7 @@ mod tests {
     ];
 
     fn with(more: &[(&'static str, &'static str)]) -> Result<NodeConfig, ConfigError> {
-        let file: BTreeMap<&str, &str> = BASE.iter().chain(more).copied().collect();
+        let file: SortedMap<&str, &str> = BASE.iter().chain(more).copied().collect();
         NodeConfig::resolve(&file)
     }
 
@@ -270,12 +271,12 @@ mod tests {
 
     #[test]
     fn what_is_missing_is_named() {
-        let none: BTreeMap<&str, &str> = BTreeMap::new();
+        let none: SortedMap<&str, &str> = SortedMap::new();
         assert_eq!(
             NodeConfig::resolve(&none).unwrap_err().to_string(),
             "process.roles is not set, and the node cannot start without it"
         );
-        let role: BTreeMap<&str, &str> = [("process.roles", "broker")].into();
+        let role: SortedMap<&str, &str> = [("process.roles", "broker")].into();
         assert!(NodeConfig::resolve(&role).unwrap_err().to_string().starts_with("node.id is not set"));
     }
 

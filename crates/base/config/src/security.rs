@@ -6,9 +6,10 @@
 //! node's listener uses its own settings for that listener name. The settings are resolved again after a dynamic
 //! change.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
+
+use chronik_types::SortedMap;
 
 use super::setting::{Known, Setting, key, settings};
 use super::{Endpoint, Kind, Layers, ListenerConfig, Lookup, Scope, SecurityProtocol, Value, find};
@@ -182,11 +183,11 @@ pub struct SaslConfig {
     /// `sasl.enabled.mechanisms`, in upper case.
     pub mechanisms: Vec<Arc<str>>,
     /// `sasl.jaas.config` of each mechanism that has one.
-    pub jaas: BTreeMap<Arc<str>, Secret>,
+    pub jaas: SortedMap<Arc<str>, Secret>,
     /// The mechanism that this node uses itself when it connects to such a listener.
     pub own_mechanism: Arc<str>,
     /// `connections.max.reauth.ms` by mechanism. Sessions of a mechanism without an entry never expire.
-    pub session_ms_max: BTreeMap<Arc<str>, u64>,
+    pub session_ms_max: SortedMap<Arc<str>, u64>,
     /// `connection.failed.authentication.delay.ms`.
     pub failure_delay_ms: u64,
     /// `sasl.server.max.receive.size`.
@@ -224,7 +225,7 @@ impl SecurityProtocol {
 /// The security settings of a node's own listeners and of the listeners it connects to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SecurityConfig {
-    listeners: BTreeMap<Arc<str>, Arc<ListenerSecurity>>,
+    listeners: SortedMap<Arc<str>, Arc<ListenerSecurity>>,
     broker_endpoints: Vec<Endpoint>,
     inter_broker: Arc<str>,
     controller: Arc<str>,
@@ -238,7 +239,7 @@ impl SecurityConfig {
     pub fn resolve(layers: &Layers<'_>) -> SecurityConfig {
         let known = ListenerConfig::in_force(layers).or_else(|_| ListenerConfig::of_file(layers.file));
         let Ok(known) = known else { return SecurityConfig::default() };
-        let mut protocols: BTreeMap<Arc<str>, (SecurityProtocol, bool)> = BTreeMap::new();
+        let mut protocols: SortedMap<Arc<str>, (SecurityProtocol, bool)> = SortedMap::new();
         let controller = Arc::clone(&known.controller_names[0]);
         protocols.insert(Arc::clone(&known.inter_broker), (known.inter_broker_protocol, false));
         protocols.insert(Arc::clone(&controller), (known.controller_protocol, true));
@@ -398,8 +399,8 @@ impl ListenerReader<'_> {
             .iter()
             .map(|name| name.to_uppercase().into())
             .collect();
-        let mut jaas = BTreeMap::new();
-        let mut session_ms_max = BTreeMap::new();
+        let mut jaas = SortedMap::new();
+        let mut session_ms_max = SortedMap::new();
         for mechanism in mechanisms.iter().chain([&own_mechanism]) {
             let reader = self.of_mechanism(mechanism);
             jaas.extend(reader.jaas().map(|text| (Arc::clone(mechanism), text)));
@@ -466,7 +467,7 @@ mod tests {
     use super::*;
 
     fn of(file: &[(&'static str, &'static str)], protocol: SecurityProtocol) -> ListenerSecurity {
-        let file: BTreeMap<&str, &str> = file.iter().copied().collect();
+        let file: SortedMap<&str, &str> = file.iter().copied().collect();
         ListenerSecurity::resolve(&Layers { file: &file, ..Layers::none() }, "OUTSIDE", protocol, false)
     }
 

@@ -6,12 +6,11 @@
 //! field that older releases may ignore can be added at any time; any other change needs a new version.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use chronik_types::{LeaderEpoch, Millis, NodeId, ProducerId, TopicId};
+use chronik_types::{LeaderEpoch, Millis, NodeId, ProducerId, SortedMap, SortedSet, TopicId};
 
 use crate::{Lookup, MirrorState};
 
@@ -141,7 +140,7 @@ impl MirroredTopic {
     }
 
     /// Changes the topic's settings to what they would be without its mirror.
-    pub fn restore_limit(&self, settings: &mut BTreeMap<String, String>) {
+    pub fn restore_limit(&self, settings: &mut SortedMap<String, String>) {
         const LIMIT: &str = "max.message.bytes";
         if self.state.is_read_only() {
             settings.remove(LIMIT);
@@ -202,13 +201,14 @@ impl Stored for MirroredTopic {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CopiedSettings {
     pub mirror: String,
-    pub values: BTreeMap<String, String>,
+    pub values: SortedMap<String, String>,
 }
 
 impl CopiedSettings {
     /// Returns a group's state, or the one with which `mirror` begins.
     pub fn of_mirror(mirror: &str, own: &dyn Lookup) -> CopiedSettings {
-        Self::of(own).unwrap_or_else(|| CopiedSettings { mirror: mirror.to_owned(), values: BTreeMap::new() })
+        Self::of(own)
+            .unwrap_or_else(|| CopiedSettings { mirror: mirror.to_owned(), values: SortedMap::new() })
     }
 
     /// Returns the keys that have changed at the source and not here, with their new values. A group follows only the
@@ -216,10 +216,10 @@ impl CopiedSettings {
     pub fn due(
         mirror: &str,
         own: &dyn Lookup,
-        source: &BTreeMap<String, String>,
+        source: &SortedMap<String, String>,
     ) -> Vec<(String, Option<String>)> {
         let copied = Self::of_mirror(mirror, own);
-        let keys: BTreeSet<&String> = copied.values.keys().chain(source.keys()).collect();
+        let keys: SortedSet<&String> = copied.values.keys().chain(source.keys()).collect();
         let is_due = |key: &&String| {
             let [before, now] = [&copied.values, source].map(|values| values.get(*key).map(String::as_str));
             copied.mirror == mirror && before != now && [before, now].contains(&own.get(key))
@@ -263,7 +263,7 @@ impl Stored for TableOrigin {
 
 /// Of the cluster: the cluster id of each mirror's source. Another cluster at the same address is not followed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct MirrorSources(pub BTreeMap<String, String>);
+pub struct MirrorSources(pub SortedMap<String, String>);
 
 impl Stored for MirrorSources {
     const KEY: &str = "chronik.state.mirror.sources";
@@ -329,9 +329,9 @@ pub struct QuorumRecovery {
     /// When the last record of the recovered metadata was written.
     pub copy_written: Millis,
     /// Brokers that the elections wait for, although they may not be registered.
-    pub awaited: BTreeSet<NodeId>,
+    pub awaited: SortedSet<NodeId>,
     /// Brokers that they do not wait for.
-    pub excluded: BTreeSet<NodeId>,
+    pub excluded: SortedSet<NodeId>,
     pub is_confirmed: bool,
 }
 
@@ -383,7 +383,7 @@ impl Stored for ProducerIdMin {
 
 /// Of the cluster: the topics whose remote segments are being copied back to disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct RecalledTopics(pub BTreeSet<TopicId>);
+pub struct RecalledTopics(pub SortedSet<TopicId>);
 
 impl Stored for RecalledTopics {
     const KEY: &str = "chronik.state.recalled.topics";
@@ -434,16 +434,16 @@ impl Stored for PastCompaction {
 pub struct GroupsClaim {
     /// When the token was issued.
     pub issued: Millis,
-    pub names: BTreeSet<String>,
+    pub names: SortedSet<String>,
 }
 
 /// Of the cluster, with one key for each user: the groups whose ACLs apply to that user.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UserGroups {
     /// The groups to which an administrator has added the user.
-    pub declared: BTreeSet<String>,
+    pub declared: SortedSet<String>,
     /// Former groups of a deleted user, of which only the DENY entries still apply.
-    pub denied_only: BTreeSet<String>,
+    pub denied_only: SortedSet<String>,
     /// The groups of the user's newest token. They apply where no token is at hand: to the user's delegation tokens,
     /// and to work in the user's name. It is `None` until the user owns one of those.
     pub claim: Option<GroupsClaim>,

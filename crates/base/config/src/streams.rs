@@ -1,8 +1,6 @@
 //! The settings of streams groups (KIP-1071): the broker's `group.streams.*`, and a group's own `streams.*`.
 
-use std::collections::BTreeSet;
-
-use chronik_types::Name;
+use chronik_types::{Name, SortedSet};
 
 use super::group_overrides::{Bounded, GroupReader, bounded};
 use super::setting::{Reader, key, settings};
@@ -87,7 +85,7 @@ fn tags(list: &str) -> impl Iterator<Item = &str> {
 }
 
 fn check_tags(name: &str, list: Option<&str>) -> Result<(), ConfigError> {
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     if tags(list.unwrap_or_default()).all(|tag| seen.insert(tag)) {
         return Ok(());
     }
@@ -131,14 +129,15 @@ pub(super) fn check_streams_group(set: &dyn Lookup) -> Result<(), ConfigError> {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
+
+    use chronik_types::SortedMap;
 
     use super::*;
     use crate::{Resource, check_overrides, check_values};
 
     #[test]
     fn a_groups_own_values_are_clamped_to_the_brokers_bounds() {
-        let own = BTreeMap::from([
+        let own = SortedMap::from([
             ("streams.num.standby.replicas", "7"),
             ("streams.session.timeout.ms", "50000"),
             ("streams.task.offset.interval.ms", "1"),
@@ -166,7 +165,7 @@ mod tests {
             ("group.streams.num.standby.replicas", "3", "is above"),
             (BROKER_TAGS, "zone, zone", "twice"),
         ] {
-            let file = BTreeMap::from([(key, value)]);
+            let file = SortedMap::from([(key, value)]);
             let error = check_values(&Layers { file: &file, ..Layers::none() }).unwrap_err();
             assert!(error.to_string().contains(why), "{error}");
         }

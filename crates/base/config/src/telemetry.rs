@@ -1,9 +1,9 @@
 //! The settings of client telemetry (KIP-714): a subscription (`ClientMetricsConfigs`), and where a broker puts the
 //! metrics that it receives.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use chronik_types::SortedMap;
 use regex::Regex;
 
 use super::java_regex::Translation;
@@ -40,7 +40,7 @@ pub struct Subscription {
     pub metrics: Vec<Arc<str>>,
     /// `interval.ms`.
     pub interval_ms: i32,
-    patterns: BTreeMap<Selector, (Translation, Regex)>,
+    patterns: SortedMap<Selector, (Translation, Regex)>,
 }
 
 impl Subscription {
@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     fn matching(entries: &str) -> Result<Subscription, ConfigError> {
-        Subscription::resolve(&BTreeMap::from([("match", entries)]))
+        Subscription::resolve(&SortedMap::from([("match", entries)]))
     }
 
     #[test]
@@ -149,7 +149,7 @@ mod tests {
 
     #[test]
     fn an_otlp_address_is_whole_and_has_no_password() {
-        let of = |url| otlp(&FileReader(&BTreeMap::from([("chronik.telemetry.otlp.url", url)])));
+        let of = |url| otlp(&FileReader(&SortedMap::from([("chronik.telemetry.otlp.url", url)])));
         assert!(of("https://collector/v1/metrics").unwrap().is_some() && of("").unwrap().is_none());
         assert!(["collector:4318", "http://collector:4318", "file:///x"].iter().all(|url| of(url).is_err()));
         assert!(!of("http://me:secret@collector/").unwrap_err().to_string().contains("secret"));

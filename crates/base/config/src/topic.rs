@@ -255,11 +255,12 @@ fn compression_type(name: &str) -> CompressionType {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
+
+    use chronik_types::SortedMap;
 
     use super::*;
 
-    type Overrides = BTreeMap<&'static str, &'static str>;
+    type Overrides = SortedMap<&'static str, &'static str>;
 
     #[test]
     fn defaults_are_kafkas_but_for_the_flush() {

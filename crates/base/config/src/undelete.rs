@@ -1,8 +1,6 @@
 //! The settings and the stored state with which a deleted topic can be brought back (docs/design/undelete.md).
 
-use std::collections::BTreeMap;
-
-use chronik_types::{LeaderEpoch, Millis, NodeId, TopicId};
+use chronik_types::{LeaderEpoch, Millis, NodeId, SortedMap, TopicId};
 
 use crate::Layers;
 use crate::setting::{Reader, key, settings};
@@ -43,7 +41,7 @@ pub struct KeptTopic {
     /// For each partition, the replicas that had all committed records. Empty if the lists were too long to store.
     pub complete: Vec<Vec<NodeId>>,
     /// Its overrides, without stored state and owners.
-    pub settings: BTreeMap<String, String>,
+    pub settings: SortedMap<String, String>,
     /// The mirror that was filling it.
     pub mirror: Option<String>,
     /// Whether it had [`crate::stored::PastCompaction`].

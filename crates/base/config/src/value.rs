@@ -1,8 +1,9 @@
 //! Text to typed value: the parsing rules of Kafka's `ConfigDef.parseType` and its validators.
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
+
+use chronik_types::SortedSet;
 
 use super::{ConfigError, Key, Kind, Valid};
 
@@ -259,7 +260,7 @@ impl Key {
 
 /// Removes duplicates and keeps the order. Kafka also drops duplicates, with a warning.
 fn distinct<'a>(elements: impl Iterator<Item = &'a str>) -> Vec<Arc<str>> {
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     elements.filter(|element| seen.insert(*element)).map(Arc::from).collect()
 }
 

@@ -4,10 +4,10 @@
 //! The other half is *kept* between steps, as buffers and unsent responses are, and is never waited for. There is no
 //! deadlock as long as a task releases its working memory before it waits for more.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use chronik_types::SortedMap;
 use parking_lot::Mutex;
 
 use crate::metrics::Metrics;
@@ -34,7 +34,7 @@ struct Shared {
 struct Ledger {
     all: usize,
     /// No entry is zero.
-    by_party: BTreeMap<Party, usize>,
+    by_party: SortedMap<Party, usize>,
 }
 
 /// Memory that a party keeps. It is given back when this is dropped.

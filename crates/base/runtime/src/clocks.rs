@@ -7,11 +7,10 @@
 //! A broker that starts before the others is no majority. The controller's clock then counts too, and until some other
 //! clock has been compared with its own, the broker lets nothing expire.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
-use chronik_types::{Millis, NodeId};
+use chronik_types::{Millis, NodeId, SortedMap};
 use parking_lot::Mutex;
 
 use crate::env::Env;
@@ -36,7 +35,7 @@ pub struct Reporters {
 /// time zero).
 pub struct Clocks {
     /// On the controller: each broker's clock, and when it was reported.
-    heard: Mutex<BTreeMap<NodeId, (i64, Duration)>>,
+    heard: Mutex<SortedMap<NodeId, (i64, Duration)>>,
     /// The median clock, as last reported by the controller.
     middle: AtomicI64,
     is_ahead: AtomicBool,

@@ -3,7 +3,9 @@
 //! An item has a path of keys, such as user and address. The branches of each level are served in rotation, so the
 //! backlog of one delays another by one item. Items with the same path keep their order.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
+
+use chronik_types::SortedMap;
 
 /// Names a branch among its siblings.
 pub type Key = u64;
@@ -14,12 +16,12 @@ pub struct FairQueue<T> {
     /// The keys of `branches`, the next one to be served first.
     rotation: VecDeque<Key>,
     /// No branch is empty.
-    branches: BTreeMap<Key, FairQueue<T>>,
+    branches: SortedMap<Key, FairQueue<T>>,
 }
 
 impl<T> Default for FairQueue<T> {
     fn default() -> Self {
-        FairQueue { items: VecDeque::new(), rotation: VecDeque::new(), branches: BTreeMap::new() }
+        FairQueue { items: VecDeque::new(), rotation: VecDeque::new(), branches: SortedMap::new() }
     }
 }
 

@@ -2,10 +2,9 @@
 //!
 //! Names follow Prometheus' conventions with the prefix `chronik_`; durations are in seconds, sizes in bytes.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use chronik_types::{Name, NodeId};
+use chronik_types::{Name, NodeId, SortedMap};
 use parking_lot::Mutex;
 
 pub use crate::page::{
@@ -42,9 +41,9 @@ crate::metrics! {
         /// The share sessions and share partitions.
         pub shares: Arc<ShareMetrics>;
         /// The traffic of each topic, by name. An entry that no partition shares is dropped.
-        traffic: Mutex<BTreeMap<Arc<str>, Arc<Traffic>>>;
+        traffic: Mutex<SortedMap<Arc<str>, Arc<Traffic>>>;
         /// The number of groups by protocol and state, as of the latest scrape.
-        group_counts: Mutex<BTreeMap<(Name, Name), i64>>;
+        group_counts: Mutex<SortedMap<(Name, Name), i64>>;
         pub bytes_in: Counter = "chronik_produced_bytes_total", "Bytes of record batches appended";
         pub batches_in: Counter = "chronik_produced_batches_total", "Record batches appended";
         pub records_in: Counter = "chronik_produced_records_total", "Records appended";
@@ -128,7 +127,7 @@ crate::metrics! {
 
 impl Metrics {
     /// Replaces the numbers of groups by protocol and state.
-    pub fn set_group_counts(&self, counts: BTreeMap<(Name, Name), i64>) {
+    pub fn set_group_counts(&self, counts: SortedMap<(Name, Name), i64>) {
         *self.group_counts.lock() = counts;
     }
 

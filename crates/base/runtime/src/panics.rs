@@ -5,7 +5,6 @@
 //! the state that it has spoiled. [`attribute`] tells the catcher whose work has panicked.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -13,7 +12,7 @@ use std::pin::pin;
 use std::sync::OnceLock;
 use std::task::Poll;
 
-use chronik_types::Name;
+use chronik_types::{Name, SortedSet};
 use parking_lot::{Mutex, RwLock};
 
 use crate::critical;
@@ -26,7 +25,7 @@ thread_local! {
 }
 
 /// The kind of task that is to panic, and the kinds that have started.
-static PLANTED: OnceLock<(String, Mutex<BTreeSet<String>>)> = OnceLock::new();
+static PLANTED: OnceLock<(String, Mutex<SortedSet<String>>)> = OnceLock::new();
 
 /// Tells whether work of a kind, for a subject, is to panic.
 type Condition = Box<dyn Fn(&str, &str) -> bool + Send + Sync>;

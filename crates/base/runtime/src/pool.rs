@@ -4,10 +4,10 @@
 //! is passed over. The request whose turn it is waits until it fits, and none overtakes it; one that is larger than the
 //! pool fits when the pool is empty. So every request is granted, provided that no holder waits for another permit.
 
-use std::collections::BTreeMap;
 use std::hash::{BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 
+use chronik_types::SortedMap;
 use futures_channel::oneshot;
 use parking_lot::Mutex;
 
@@ -31,7 +31,7 @@ struct State {
     capacity: usize,
     held: usize,
     /// No entry is zero.
-    by_party: BTreeMap<Key, usize>,
+    by_party: SortedMap<Key, usize>,
     /// The request whose turn it is, and all others.
     next: Option<Request>,
     queue: FairQueue<Request>,
@@ -156,7 +156,7 @@ fn path(owner: &Owner) -> [Key; 3] {
     owner.path(&BuildHasherDefault::<DefaultHasher>::default())
 }
 
-fn has_share(by_party: &BTreeMap<Key, usize>, party: Key, capacity: usize) -> bool {
+fn has_share(by_party: &SortedMap<Key, usize>, party: Key, capacity: usize) -> bool {
     by_party.get(&party).is_none_or(|held| *held < capacity / 2)
 }
 

@@ -3,12 +3,11 @@
 //! Latencies go into a histogram with eight buckets per doubling, which is fine enough for quantiles. The Prometheus
 //! output merges them into nine bounds.
 
-use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use chronik_types::ErrorCode;
+use chronik_types::{ErrorCode, SortedMap};
 use chronik_wire::api::APIS;
 use chronik_wire::{ApiKey, Response};
 use parking_lot::Mutex;
@@ -33,9 +32,9 @@ pub struct Requests {
     of_replicas: Times,
     /// The number of `NONE` error codes in responses, indexed like the API table.
     successes: Vec<AtomicU64>,
-    errors: Mutex<BTreeMap<(ApiKey, i16), u64>>,
+    errors: Mutex<SortedMap<(ApiKey, i16), u64>>,
     /// The number of Chronik's own calls, by name and error code.
-    calls: Mutex<BTreeMap<(&'static str, i16), u64>>,
+    calls: Mutex<SortedMap<(&'static str, i16), u64>>,
 }
 
 /// The latency histogram of one kind of request. Its buckets are allocated on first use.

@@ -1,9 +1,8 @@
 //! Metrics of the share coordinator and of dead letters.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use chronik_types::{Name, Offset, PartitionIndex};
+use chronik_types::{Name, Offset, PartitionIndex, SortedMap};
 use parking_lot::Mutex;
 
 use crate::page::{Counter, Family, Page, write_all};
@@ -25,7 +24,7 @@ crate::metrics! {
         /// The log start offsets of the led partitions of `__share_group_state`, as of the latest scrape.
         pub log_starts: Mutex<Vec<(PartitionIndex, Offset)>>;
         /// How many offsets wait for a dead-letter topic.
-        pub blocked: Mutex<BTreeMap<Blockage, u64>>;
+        pub blocked: Mutex<SortedMap<Blockage, u64>>;
     }
 }
 

@@ -5,10 +5,9 @@
 //! once several of them have panicked. Each further panic doubles the pause, so that a cause which persists costs ever
 //! fewer reloads, and one that has gone needs no operator.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use chronik_types::Name;
+use chronik_types::{Name, SortedMap, SortedSet};
 
 use crate::backoff::Backoff;
 use crate::owner::Party;
@@ -45,16 +44,16 @@ pub struct Record {
     /// Set while it is suspended.
     pub until: Option<Duration>,
     /// The kinds of work that have panicked.
-    work: BTreeSet<&'static str>,
+    work: SortedSet<&'static str>,
     forget_at: Duration,
 }
 
 /// The suspects of one coordinator's partition, or of one kind of task.
 pub struct Suspensions {
     pause_max: Duration,
-    records: BTreeMap<Suspect, Record>,
+    records: SortedMap<Suspect, Record>,
     /// The user who has last written to each subject.
-    writers: BTreeMap<Name, Party>,
+    writers: SortedMap<Name, Party>,
     /// The size at which `writers` is next cleared of subjects that no longer exist.
     prune_at: usize,
 }
@@ -69,7 +68,7 @@ impl Record {
 impl Suspensions {
     /// No suspension lasts longer than `pause_max`.
     pub fn new(pause_max: Duration) -> Suspensions {
-        Suspensions { pause_max, records: BTreeMap::new(), writers: BTreeMap::new(), prune_at: 0 }
+        Suspensions { pause_max, records: SortedMap::new(), writers: SortedMap::new(), prune_at: 0 }
     }
 
     /// Notes that `user` has written to `subject`, so that the subject's timers count as that user's work.
@@ -145,8 +144,8 @@ impl Suspensions {
     }
 
     /// Returns the subjects under a suspension for which `applies` holds.
-    pub fn subjects(&self, applies: impl Fn(&Record) -> bool) -> BTreeSet<Name> {
-        let mut subjects = BTreeSet::new();
+    pub fn subjects(&self, applies: impl Fn(&Record) -> bool) -> SortedSet<Name> {
+        let mut subjects = SortedSet::new();
         for (suspect, _) in self.records.iter().filter(|(_, it)| it.until.is_some() && applies(it)) {
             match suspect {
                 Suspect::Subject(subject) => _ = subjects.insert(subject.clone()),
@@ -238,7 +237,7 @@ mod tests {
             case.0.forget(&group.as_str().into());
         }
         assert!(!case.is_served("new", "mallory") && case.is_served("new", "alice"));
-        assert_eq!(case.0.subjects(|_| true), BTreeSet::from(["prepared".into()]));
+        assert_eq!(case.0.subjects(|_| true), SortedSet::from(["prepared".into()]));
         assert_eq!(case.wait(), 30);
         case.panic("new", "mallory");
         assert_eq!(case.wait(), 60);

@@ -6,13 +6,12 @@
 //! A cancelled task is dropped at the `await` where it is suspended. Blocking work that it has started runs to its end.
 //! A task's panic ends the node, unless an owner catches it or the task serves a connection.
 
-use std::collections::BTreeMap;
 use std::panic::Location;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use chronik_types::{ErrorCode, Name};
+use chronik_types::{ErrorCode, Name, SortedMap};
 use parking_lot::Mutex;
 
 use crate::current_task;
@@ -42,7 +41,7 @@ struct State {
     is_cancelled: bool,
     next_id: u64,
     /// The cancellation signal of each running task.
-    running: BTreeMap<u64, Arc<Wait>>,
+    running: SortedMap<u64, Arc<Wait>>,
 }
 
 impl Tasks {

@@ -1,16 +1,15 @@
 //! Metrics by log directory and by replica. Each list is replaced as a whole, so deleted topics and directories
 //! disappear from the output.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use chronik_types::TopicPartition;
+use chronik_types::{SortedMap, TopicPartition};
 use parking_lot::Mutex;
 
 use crate::page::{Family, Page};
 
 /// By topic and reason: the age of the oldest segment that retention cannot delete, in seconds.
-pub type BlockedRetention = BTreeMap<(Arc<str>, &'static str), u64>;
+pub type BlockedRetention = SortedMap<(Arc<str>, &'static str), u64>;
 
 crate::metrics! {
     /// The file system of a log directory.

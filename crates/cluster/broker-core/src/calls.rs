@@ -3,11 +3,11 @@
 //! A handler gets a request that is within its bounds, authorized, and audited if it changes anything.
 
 use std::any::Any;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_calls::{Arguments, Call, Refusal, Row, encode_response};
 use chronik_security::Principal;
+use chronik_types::SortedMap;
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_wire::messages::ChronikCallResponse;
 use futures_util::future::BoxFuture;
@@ -40,7 +40,7 @@ pub type Handler =
 
 /// The handlers of a node, by the name of their call.
 #[derive(Default)]
-pub struct Handlers(BTreeMap<&'static str, Box<Handler>>);
+pub struct Handlers(SortedMap<&'static str, Box<Handler>>);
 
 impl Handlers {
     /// Has `handle` answer the call `C` with `service`. Its future is dropped when the client leaves.

@@ -1,7 +1,6 @@
 //! This node's view of the cluster: the current image, the quorum, access to the active controller, and the broker's
 //! registration.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
@@ -27,7 +26,7 @@ use chronik_runtime::heavy;
 use chronik_runtime::owner::Owner;
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::{Changes, Wait, WaitOrDeadline, unless, until};
-use chronik_types::{BrokerEpoch, ErrorCode, Name, NodeId, Offset};
+use chronik_types::{BrokerEpoch, ErrorCode, Name, NodeId, Offset, SortedMap};
 use chronik_wire::client::PeerVersions;
 use chronik_wire::messages::{
     DescribeQuorumRequest, RequestMessage, describe_quorum_request, describe_quorum_response,
@@ -53,7 +52,7 @@ pub struct Cluster {
     /// The static configuration that the node was started with.
     pub options: NodeConfig,
     /// The static configuration as raw keys and values.
-    pub file: Arc<BTreeMap<String, String>>,
+    pub file: Arc<SortedMap<String, String>>,
     /// The effective configuration, including dynamic overrides.
     pub config: Arc<ArcSwap<BrokerConfig>>,
     /// Validates a dynamic configuration for this node.
@@ -476,7 +475,7 @@ impl Cluster {
 pub(crate) fn with_layers<T>(
     image: &MetadataImage,
     node: NodeId,
-    file: &BTreeMap<String, String>,
+    file: &SortedMap<String, String>,
     work: impl FnOnce(&Layers<'_>) -> T,
 ) -> T {
     let broker = image.state.config(&ConfigResource::broker(node));

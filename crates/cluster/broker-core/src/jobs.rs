@@ -5,14 +5,14 @@
 //! in each interval. Long jobs, and those of topics whose jobs fail, wait in lanes of their own, so that they never
 //! delay the others.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_replica::partition::Partition;
 use chronik_replica::schedule::{Next, Work};
 use chronik_runtime::env::Env;
-use chronik_types::{LeaderEpoch, Millis, Offset, PartitionIndex};
+use chronik_types::{LeaderEpoch, Millis, Offset, PartitionIndex, SortedMap, SortedSet};
 
 use crate::replicas::replication::Key;
 
@@ -91,13 +91,13 @@ pub enum Cause {
 
 /// The replicas that get jobs. The service has notes `N` on each at any time, and lends each job a memory `M`.
 pub struct Scheduler<N, M> {
-    replicas: BTreeMap<Key, Entry<N, M>>,
+    replicas: SortedMap<Key, Entry<N, M>>,
     /// By [`Lane`].
     lanes: [Line; 3],
-    troubled: BTreeSet<Key>,
+    troubled: SortedSet<Key>,
     /// For each dependency that does not answer: the failures in a row, and the elapsed time before which no job that
     /// needs it begins.
-    stalled: BTreeMap<PartitionIndex, (u32, Duration)>,
+    stalled: SortedMap<PartitionIndex, (u32, Duration)>,
 }
 
 #[derive(Default)]
@@ -137,10 +137,10 @@ impl Role {
 impl<N, M> Default for Scheduler<N, M> {
     fn default() -> Self {
         Scheduler {
-            replicas: BTreeMap::new(),
+            replicas: SortedMap::new(),
             lanes: Default::default(),
-            troubled: BTreeSet::new(),
-            stalled: BTreeMap::new(),
+            troubled: SortedSet::new(),
+            stalled: SortedMap::new(),
         }
     }
 }

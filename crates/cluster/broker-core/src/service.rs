@@ -1,6 +1,5 @@
 //! What a node knows of each part that works in the background.
 
-use std::collections::BTreeSet;
 use std::future::ready;
 use std::sync::Arc;
 
@@ -9,7 +8,7 @@ use chronik_records::batch::{BatchError, Validated};
 use chronik_replica::partition::Partition;
 use chronik_runtime::metrics::Page;
 use chronik_runtime::wait::{unless, until};
-use chronik_types::{LeaderEpoch, Name, NodeId, PartitionIndex, TopicId};
+use chronik_types::{LeaderEpoch, Name, NodeId, PartitionIndex, SortedSet, TopicId};
 use futures_util::future::BoxFuture;
 
 use crate::calls::Handlers;
@@ -62,7 +61,7 @@ pub struct ImageChange {
     /// This broker's partitions already have its roles and settings.
     pub image: Arc<MetadataImage>,
     /// The topics that were created or deleted, or whose partitions or own settings have changed.
-    pub topics: BTreeSet<Name>,
+    pub topics: SortedSet<Name>,
     /// Whether any dynamic setting has changed.
     pub has_new_configs: bool,
     node_id: NodeId,

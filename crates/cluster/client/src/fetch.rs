@@ -3,13 +3,12 @@
 //! For a reader of committed records, the broker sends nothing beyond the last stable offset and lists the aborted
 //! transactions. Their records are left out here, as in every Kafka client.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_records::batch::{BatchError, Entries, Entry, Header, Record, Records, decompress};
-use chronik_types::{ErrorCode, Offset, PartitionIndex, ProducerId, TopicId};
+use chronik_types::{ErrorCode, Offset, PartitionIndex, ProducerId, SortedMap, SortedSet, TopicId};
 use chronik_wire::messages::FetchRequest;
 use chronik_wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use chronik_wire::messages::fetch_response::PartitionData;
@@ -96,7 +95,7 @@ impl Read {
             let response = response.await?;
             Error::check(response.error_code, None)?;
             let answers = response.responses.into_iter().flat_map(|topic| topic.partitions);
-            let mut answers: BTreeMap<_, _> = answers.map(|data| (data.partition_index, data)).collect();
+            let mut answers: SortedMap<_, _> = answers.map(|data| (data.partition_index, data)).collect();
             // A broker that throttles the client responds without partitions.
             let fetched = |(index, from)| {
                 Fetched::of(from, answers.remove(&index).ok_or(ErrorCode::ThrottlingQuotaExceeded)?)
@@ -215,7 +214,7 @@ impl Fetched {
     /// Returns the batches in offset order, without markers and without those of the `aborted` transactions.
     pub fn batches(&self) -> impl Iterator<Item = FetchedBatch<'_>> {
         let mut ahead = self.aborted.iter().peekable();
-        let mut aborting = BTreeSet::new();
+        let mut aborting = SortedSet::new();
         let is_visible = move |entry: &Entry<'_>| {
             // Messages of the old formats have neither markers nor transactions.
             let Entry::Batch(batch) = entry else { return true };

@@ -4,13 +4,13 @@
 //! [`Event::Reset`], records may be skipped or repeated. Partitions with the same leader share one fetch, and the next
 //! one runs while the caller handles the last. To change the set of partitions, drop the follower and start another.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::{Changes, unless, until};
-use chronik_types::{ErrorCode, Offset, PartitionIndex};
+use chronik_types::{ErrorCode, Offset, PartitionIndex, SortedMap};
 use futures_util::future::{join, join_all};
 use parking_lot::Mutex;
 
@@ -59,7 +59,7 @@ impl TopicClient {
         &self,
         owner: &Arc<Tasks>,
         topic: TopicRef,
-        from: &BTreeMap<PartitionIndex, Offset>,
+        from: &SortedMap<PartitionIndex, Offset>,
         read: Read,
     ) -> Follower {
         let shared = Arc::new(Shared {

@@ -2,12 +2,11 @@
 //!
 //! It remembers the brokers, and the leaders of the topics that were asked for by name or id.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_runtime::wait::{Changes, Wait};
-use chronik_types::{ErrorCode, LeaderEpoch, Name, NodeId, PartitionIndex, TopicId};
+use chronik_types::{ErrorCode, LeaderEpoch, Name, NodeId, PartitionIndex, SortedMap, TopicId};
 use chronik_wire::messages::metadata_request::MetadataRequestTopic;
 use chronik_wire::messages::metadata_response::MetadataResponseTopic;
 use chronik_wire::messages::{MetadataRequest, MetadataResponse};
@@ -49,8 +48,8 @@ pub struct MetadataRoute {
 struct State {
     /// The bootstrap server that responded last.
     server: Option<Arc<Channel>>,
-    brokers: BTreeMap<NodeId, Broker>,
-    topics: BTreeMap<TopicRef, Arc<Topic>>,
+    brokers: SortedMap<NodeId, Broker>,
+    topics: SortedMap<TopicRef, Arc<Topic>>,
 }
 
 struct Topic {

@@ -1,10 +1,9 @@
 //! ListOffsets (2): where partitions start and end, and the offset for a time.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_types::{ErrorCode, NodeId, Offset, PartitionIndex, TopicId};
+use chronik_types::{ErrorCode, NodeId, Offset, PartitionIndex, SortedMap, TopicId};
 use chronik_wire::messages::ListOffsetsRequest;
 use chronik_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use futures_util::future::BoxFuture;
@@ -53,7 +52,7 @@ impl Lookup {
         let channel = Arc::clone(channel);
         let partitions = partitions.to_vec();
         Box::pin(async move {
-            let mut answers = BTreeMap::new();
+            let mut answers = SortedMap::new();
             for part in partitions.chunks(NAMED_MAX) {
                 let response = channel.request(i16::MAX, timeout, self.request(part));
                 for topic in response.await?.topics {

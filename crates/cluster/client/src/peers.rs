@@ -6,7 +6,7 @@
 //! and fails all calls on it, since the peer may be frozen and later calls would queue behind it. A retired link
 //! is replaced between two calls, and none fails for it.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use bytes::{Bytes, BytesMut};
 use chronik_runtime::env::{Connecting, ConnectionError, Destination, Env, Link, Stage, Task};
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::unless;
-use chronik_types::ErrorCode;
+use chronik_types::{ErrorCode, SortedMap};
 use chronik_wire::client::{
     NEGOTIATION_VERSION, PeerVersions, api_versions_request, correlation_id, decode_response, encode_request,
 };
@@ -123,7 +123,7 @@ type Target = (Arc<str>, u16, Purpose);
 /// All channels to one cluster.
 pub struct Peers {
     shared: Arc<Shared>,
-    channels: Mutex<BTreeMap<Target, Arc<Channel>>>,
+    channels: Mutex<SortedMap<Target, Arc<Channel>>>,
 }
 
 struct Shared {

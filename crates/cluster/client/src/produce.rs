@@ -2,13 +2,14 @@
 //!
 //! Transactions use the protocol in which the producer adds its partitions itself, which every broker serves.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_records::batch::BatchBuilder;
-use chronik_types::{ErrorCode, Name, Offset, PartitionIndex, ProducerEpoch, ProducerId, TopicId};
+use chronik_types::{
+    ErrorCode, Name, Offset, PartitionIndex, ProducerEpoch, ProducerId, SortedMap, SortedSet, TopicId,
+};
 use chronik_wire::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use chronik_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use chronik_wire::messages::{
@@ -65,9 +66,9 @@ pub struct Producer {
     transactional_id: Option<Name>,
     id: ProducerId,
     epoch: ProducerEpoch,
-    sequences: BTreeMap<PartitionRef, i32>,
+    sequences: SortedMap<PartitionRef, i32>,
     /// The partitions of the open transaction.
-    added: BTreeSet<PartitionRef>,
+    added: SortedSet<PartitionRef>,
 }
 
 impl TopicClient {
@@ -154,7 +155,7 @@ pub fn request(led: &Led, batches: &[Bytes], acks: Acks, transactional_id: Optio
 /// Returns the base offset, or the error, that a response has for each of these partitions.
 pub fn offsets(response: ProduceResponse, indexes: &[PartitionIndex]) -> Results<Offset> {
     let answers = response.responses.into_iter().flat_map(|topic| topic.partition_responses);
-    let answers: BTreeMap<_, _> = answers.map(|answer| (answer.index, answer)).collect();
+    let answers: SortedMap<_, _> = answers.map(|answer| (answer.index, answer)).collect();
     let result = |index| {
         let answer = answers.get(index).ok_or(ErrorCode::UnknownServerError)?;
         if !answer.record_errors.is_empty() {
@@ -200,8 +201,8 @@ impl Producer {
             transactional_id: request.transactional_id.clone(),
             id: request.producer_id,
             epoch: request.producer_epoch,
-            sequences: BTreeMap::new(),
-            added: BTreeSet::new(),
+            sequences: SortedMap::new(),
+            added: SortedSet::new(),
         };
         let response = producer.ask_coordinator(i16::MAX, request, |response| response.error_code).await?;
         Ok(Producer { id: response.producer_id, epoch: response.producer_epoch, ..producer })
@@ -212,7 +213,7 @@ impl Producer {
     pub async fn send(
         &mut self,
         topic: &Name,
-        batches: BTreeMap<PartitionIndex, BatchBuilder>,
+        batches: SortedMap<PartitionIndex, BatchBuilder>,
         acks: Acks,
     ) -> Results<Offset> {
         assert_eq!(acks.replicas, -1, "sequence numbers survive only on all in-sync replicas");

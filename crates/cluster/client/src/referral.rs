@@ -4,11 +4,10 @@
 //! follower only supplies records. So a caller sees what the leader would have answered, at the cost of a round trip
 //! without records. If a follower fails, or the fetch must wait for new records, the leader is asked again.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_types::{ErrorCode, Name, NodeId};
+use chronik_types::{ErrorCode, Name, NodeId, SortedSet};
 use chronik_wire::messages::fetch_request::FetchPartition;
 use chronik_wire::messages::fetch_response::PartitionData;
 use chronik_wire::messages::{FetchRequest, FetchResponse};
@@ -82,7 +81,7 @@ impl TopicClient {
         let find = |answers: &[PartitionData], index| {
             answers.binary_search_by_key(&index, |it| it.partition_index).ok()
         };
-        let followers: BTreeSet<NodeId> = answers.iter().filter_map(referral).collect();
+        let followers: SortedSet<NodeId> = answers.iter().filter_map(referral).collect();
         for follower in followers {
             let has_records_there = |wanted: &FetchPartition| {
                 find(answers, wanted.partition).map(|at| &answers[at]).is_some_and(|answer| {

@@ -5,10 +5,10 @@
 //! would retry only after its own backoff (librdkafka: up to a second). So its request waits for the next image, for at
 //! most [`HOLD_MAX`] after the reset: the process may still be alive, or there may be no controller to decide.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_types::SortedMap;
 use parking_lot::Mutex;
 
 use chronik_runtime::wait::{Changes, Wait};
@@ -22,7 +22,7 @@ pub type Address = (Arc<str>, u16);
 /// The addresses of the suspected brokers, and since when each is suspected.
 #[derive(Default)]
 pub struct SuspectedBrokers {
-    suspected: Mutex<BTreeMap<Address, Duration>>,
+    suspected: Mutex<SortedMap<Address, Duration>>,
     resolutions: Changes,
 }
 

@@ -3,14 +3,13 @@
 //! A call is abandoned as soon as the route names other leaders, so a frozen leader costs a node no timeout. A node's
 //! requests go to the inter-broker listener, and its own principal needs the rights for them.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_runtime::backoff::Backoff;
 use chronik_runtime::env::Env;
 use chronik_runtime::wait::{unless, until};
-use chronik_types::{ErrorCode, NodeId, PartitionIndex, TopicId};
+use chronik_types::{ErrorCode, NodeId, PartitionIndex, SortedMap, SortedSet, TopicId};
 use futures_util::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 
@@ -177,7 +176,7 @@ impl TopicClient {
 
     /// Groups the partitions that have a leader by that broker.
     pub(crate) fn group(&self, known: &Leaders, purpose: Purpose) -> Vec<Led> {
-        let mut groups = BTreeMap::new();
+        let mut groups = SortedMap::new();
         for (at, leader) in known {
             let Ok(Leader { broker, partition }) = leader else { continue };
             let led = groups.entry(broker.id).or_insert_with(|| Led {
@@ -231,7 +230,7 @@ impl TopicClient {
         retry: Retry,
         backoff: &mut Backoff,
     ) -> Result<(), Error> {
-        let topics: BTreeSet<_> = pending.iter().map(|&at| partitions[at].topic.clone()).collect();
+        let topics: SortedSet<_> = pending.iter().map(|&at| partitions[at].topic.clone()).collect();
         match self.route.refresh(topics.into_iter().collect()).await {
             Err(error) if !(retry.when)(&error) => return Err(error),
             _ => {}
@@ -245,7 +244,7 @@ impl TopicClient {
 }
 
 /// The leaders of a call's partitions, by their positions in its list.
-pub(crate) type Leaders = BTreeMap<usize, Result<Leader, Error>>;
+pub(crate) type Leaders = SortedMap<usize, Result<Leader, Error>>;
 
 /// Returns the result of a call about one partition.
 pub(crate) fn only<T>(mut results: Results<T>) -> Result<T, Error> {

@@ -246,15 +246,15 @@ impl<S: State, T, R> Ledger<S, T, R> {
 #[cfg(test)]
 mod tests {
     use chronik_types::ProducerId;
-    use std::collections::BTreeMap;
 
+    use chronik_types::SortedMap;
     use chronik_types::codec::DecodeError;
 
     use super::*;
 
     /// A toy state that maps bytes to bytes.
     #[derive(Clone, Debug, Default, PartialEq)]
-    struct Letters(BTreeMap<u8, u8>);
+    struct Letters(SortedMap<u8, u8>);
 
     impl State for Letters {
         type Change = (u8, Option<u8>);
@@ -326,7 +326,7 @@ mod tests {
         ledger.end_transaction(COMMIT, Some(("marker", 1)));
         ledger.write_pending(PRODUCER, &[(b'd', Some(2))], None);
         ledger.write(&[], Some(("reader", 1)));
-        assert_eq!(ledger.machine().state().0, BTreeMap::from([(b'b', 2), (b'c', 4)]));
+        assert_eq!(ledger.machine().state().0, SortedMap::from([(b'b', 2), (b'c', 4)]));
         let (callers, undone) = ledger.refused();
         assert_eq!((callers, undone.len()), (vec!["refused", "marker", "reader"], 4));
         assert_eq!(ledger.machine(), &before);

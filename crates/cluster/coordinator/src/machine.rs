@@ -4,12 +4,11 @@
 //! Replay and live decisions apply records in the same way, so a new coordinator reaches the same state as its
 //! predecessor.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
 use bytes::Bytes;
 use chronik_types::codec::DecodeError;
-use chronik_types::{ProducerEpoch, ProducerId};
+use chronik_types::{ProducerEpoch, ProducerId, SortedMap, SortedSet};
 
 use crate::Encoded;
 
@@ -71,20 +70,20 @@ pub enum Replayed {
 pub struct Machine<S: State> {
     state: S,
     /// The open transactions.
-    pending: BTreeMap<ProducerId, Transaction<S::Key, S::Change>>,
+    pending: SortedMap<ProducerId, Transaction<S::Key, S::Change>>,
     /// The keys in `pending`, so that finding one does not visit every transaction.
-    writers: BTreeSet<(S::Key, ProducerId)>,
+    writers: SortedSet<(S::Key, ProducerId)>,
 }
 
 /// Sorts before the id of every producer.
 const FIRST_PRODUCER: ProducerId = ProducerId(i64::MIN);
 
 /// An open transaction: its producer's epoch, and its last change of each key.
-type Transaction<K, C> = (ProducerEpoch, BTreeMap<K, C>);
+type Transaction<K, C> = (ProducerEpoch, SortedMap<K, C>);
 
 impl<S: State> Default for Machine<S> {
     fn default() -> Self {
-        Machine { state: S::default(), pending: BTreeMap::new(), writers: BTreeSet::new() }
+        Machine { state: S::default(), pending: SortedMap::new(), writers: SortedSet::new() }
     }
 }
 
@@ -187,7 +186,7 @@ impl<S: State> Machine<S> {
         S::pending_key(change).expect("a transaction makes only changes that can be pending").clone()
     }
 
-    fn pending_of(&mut self, producer: ProducerId) -> &mut BTreeMap<S::Key, S::Change> {
+    fn pending_of(&mut self, producer: ProducerId) -> &mut SortedMap<S::Key, S::Change> {
         &mut self.pending.get_mut(&producer).expect("later entries were undone first").1
     }
 

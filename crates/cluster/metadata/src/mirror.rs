@@ -1,6 +1,6 @@
 //! The changes of mirrors that the controller decides, and what the image says of mirrors (docs/design/mirroring.md).
 
-use std::collections::BTreeMap;
+use chronik_types::SortedMap;
 
 pub use chronik_calls::mirror::*;
 use chronik_config::stored::{DeletedCopies, Stored};
@@ -43,7 +43,7 @@ pub enum Action {
     /// Gives mirrored topics the source's settings and partitions, and raises their leader epochs if they are too low.
     Follow(Vec<SourceTopic>),
     /// Gives groups, by name, the settings that they have at the source.
-    FollowGroups(BTreeMap<String, BTreeMap<String, String>>),
+    FollowGroups(SortedMap<String, SortedMap<String, String>>),
     /// Changes the state of all these topics, or of none.
     Set {
         topics: Vec<String>,
@@ -114,7 +114,7 @@ impl ClusterState {
     }
 
     /// Returns the ACLs that a mirror has created, with their ids.
-    pub fn copied_acls(&self, mirror: &str) -> BTreeMap<Acl, uuid::Uuid> {
+    pub fn copied_acls(&self, mirror: &str) -> SortedMap<Acl, uuid::Uuid> {
         let prefix = acl_id_prefix(mirror);
         let copied = self.acls().filter(|record| record.id.as_u64_pair().0 == prefix);
         copied.filter_map(|record| Some((Acl::from_record(record)?, record.id))).collect()

@@ -2,9 +2,7 @@
 //!
 //! The caller describes the quorum and the node's partitions, and [`Obstacles`] keeps what speaks against a stop.
 
-use std::collections::BTreeMap;
-
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedMap};
 
 /// A voter counts as caught up if it was so at most this long before the leader answered. It is the default of
 /// `controller.quorum.fetch.timeout.ms`.
@@ -37,12 +35,12 @@ pub struct Obstacles {
     quorum: Option<String>,
     is_quorum_too_small: bool,
     /// The number of partitions with each harm, and the first few of their names.
-    partitions: BTreeMap<Harm, (usize, Vec<String>)>,
+    partitions: SortedMap<Harm, (usize, Vec<String>)>,
 }
 
 impl Obstacles {
     pub fn new(node: NodeId) -> Obstacles {
-        Obstacles { node, quorum: None, is_quorum_too_small: false, partitions: BTreeMap::new() }
+        Obstacles { node, quorum: None, is_quorum_too_small: false, partitions: SortedMap::new() }
     }
 
     /// Checks that a majority of `voters` remains. They are empty if the quorum has no leader to describe them.

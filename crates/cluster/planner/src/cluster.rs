@@ -1,9 +1,8 @@
 //! The planner's input: the brokers, the partitions, and what has been measured of them. `None` is unknown, not zero.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use chronik_types::{NodeId, PartitionIndex, TopicId};
+use chronik_types::{NodeId, PartitionIndex, SortedSet, TopicId};
 use smallvec::SmallVec;
 
 /// The usual value of [`Cluster::rate_min`].
@@ -36,7 +35,7 @@ pub struct Broker {
     /// The parts of `disk`, if it has several.
     pub volumes: Vec<Volume>,
     /// Its replicas that have been offline for so long, while it runs, that they are made again elsewhere.
-    pub lost: BTreeSet<(TopicId, PartitionIndex)>,
+    pub lost: SortedSet<(TopicId, PartitionIndex)>,
 }
 
 /// One of a broker's file systems.
@@ -46,7 +45,7 @@ pub struct Volume {
     /// Whether the broker may put a new replica there.
     pub takes_replicas: bool,
     /// Its replicas. They are needed only if it [is filling](Disk::is_filling).
-    pub replicas: BTreeSet<(TopicId, PartitionIndex)>,
+    pub replicas: SortedSet<(TopicId, PartitionIndex)>,
 }
 
 /// What a broker may give and take.
@@ -120,7 +119,7 @@ impl Broker {
             disk: None,
             busy_percent: None,
             volumes: Vec::new(),
-            lost: BTreeSet::new(),
+            lost: SortedSet::new(),
         }
     }
 }

@@ -4,7 +4,8 @@
 //! that carries load does not move for them.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+
+use chronik_types::SortedMap;
 
 use crate::model::{Cause, Model, Role, Step};
 use crate::shift::{ANY_LEVEL, Shift, average, gains, may_gain};
@@ -155,7 +156,7 @@ fn passes(model: &mut Model<'_>, shift: Shift<'_>) {
 }
 
 /// For each leader and each of its followers, the partitions that the follower may be able to take over.
-type Handovers = Vec<BTreeMap<usize, Vec<usize>>>;
+type Handovers = Vec<SortedMap<usize, Vec<usize>>>;
 
 /// Passes leaderships along chains of brokers, where the full ones share no partition with the empty ones.
 fn pass_on(model: &mut Model<'_>, shift: Shift<'_>) {
@@ -163,7 +164,7 @@ fn pass_on(model: &mut Model<'_>, shift: Shift<'_>) {
     if levels.iter().all(|level| *level <= levels[0] + 1) {
         return;
     }
-    let mut handovers: Handovers = vec![BTreeMap::new(); model.nodes.len()];
+    let mut handovers: Handovers = vec![SortedMap::new(); model.nodes.len()];
     let list = |handovers: &mut Handovers, model: &Model<'_>, item: usize| {
         let Some(leader) = model.items[item].leader.filter(|node| (shift.releases)(model, item, *node))
         else {

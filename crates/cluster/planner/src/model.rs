@@ -3,10 +3,9 @@
 //! The sums of each broker follow every step, and steps can be taken back. A partition that was not measured counts as
 //! the average of its topic or, if nothing is known of that, of the cluster.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use chronik_types::{NodeId, PartitionIndex, TopicId};
+use chronik_types::{NodeId, PartitionIndex, SortedMap, SortedSet, TopicId};
 use smallvec::SmallVec;
 
 use crate::{Broker, Cluster, Measure, Partition, State};
@@ -372,7 +371,7 @@ impl<'a> Model<'a> {
 /// Returns the brokers that are registered or have a replica, by id.
 fn nodes_of(cluster: &Cluster) -> Vec<Node> {
     let mut brokers = cluster.brokers.clone();
-    let mut ids: BTreeSet<NodeId> = brokers.iter().map(|broker| broker.id).collect();
+    let mut ids: SortedSet<NodeId> = brokers.iter().map(|broker| broker.id).collect();
     let used =
         cluster.topics.iter().flat_map(|topic| &topic.partitions).flat_map(|partition| &partition.replicas);
     brokers.extend(used.filter(|id| ids.insert(**id)).map(|id| Broker::new(*id, None, State::Down)));
@@ -385,7 +384,7 @@ fn nodes_of(cluster: &Cluster) -> Vec<Node> {
 
 /// Returns the number of each broker's rack.
 pub(crate) fn number_racks(brokers: &[Broker]) -> Vec<usize> {
-    let mut numbers = BTreeMap::new();
+    let mut numbers = SortedMap::new();
     let numbered = brokers.iter().map(|broker| {
         let unused = numbers.len();
         *numbers.entry(&broker.rack).or_insert(unused)

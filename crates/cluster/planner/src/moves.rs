@@ -1,9 +1,8 @@
 //! The planner's result: the difference between the model before and after its steps.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use chronik_types::{NodeId, PartitionIndex};
+use chronik_types::{NodeId, PartitionIndex, SortedSet};
 
 use crate::model::{Cause, Model, Nodes, Role, Step};
 use crate::{Disk, Figures, Reason, Replicas, State};
@@ -183,7 +182,12 @@ fn reason(before: &Model<'_>, after: &Model<'_>, step: Step, cause: Cause) -> Re
         })
     };
     let racks = |model: &Model<'_>| {
-        model.items[step.item].nodes.iter().map(|node| model.nodes[*node].rack).collect::<BTreeSet<_>>().len()
+        model.items[step.item]
+            .nodes
+            .iter()
+            .map(|node| model.nodes[*node].rack)
+            .collect::<SortedSet<_>>()
+            .len()
     };
     match cause {
         Cause::Evacuation if giver.broker.state == State::Draining => Reason::Drained { broker },

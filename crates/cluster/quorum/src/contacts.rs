@@ -1,12 +1,11 @@
 //! Tracks the outcome of the last request to each other controller, so that a node waiting for the quorum can tell the
 //! operator which controllers are unreachable.
 
-use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::sync::Arc;
 
 use chronik_raft::{Address, OTHER_HISTORY, is_top_level};
-use chronik_types::ErrorCode;
+use chronik_types::{ErrorCode, SortedMap};
 use parking_lot::Mutex;
 
 /// The outcome of a request to another controller.
@@ -21,7 +20,7 @@ enum Contact {
 
 /// The last contact with each address.
 #[derive(Default)]
-pub struct Contacts(Mutex<BTreeMap<(Arc<str>, u16), Contact>>);
+pub struct Contacts(Mutex<SortedMap<(Arc<str>, u16), Contact>>);
 
 impl Contacts {
     /// Records a response from `at` with the given error code.

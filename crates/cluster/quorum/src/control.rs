@@ -6,7 +6,6 @@
 //!
 //! Commands are decided in `submit.rs`, and broker liveness is tracked in `liveness.rs`.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -19,7 +18,9 @@ use chronik_metadata::cluster::{
     RemoveExpiredTokens, Seed, Sessions,
 };
 use chronik_metadata::leader::Leader;
-use chronik_types::{BrokerEpoch, ErrorCode, LeaderEpoch, Millis, NodeId, Offset, PartitionIndex};
+use chronik_types::{
+    BrokerEpoch, ErrorCode, LeaderEpoch, Millis, NodeId, Offset, PartitionIndex, SortedMap, SortedSet,
+};
 
 use super::backlog::{Backlog, Pending, Subject, Submitted};
 use super::balancer::Balancer;
@@ -68,7 +69,7 @@ pub(super) struct ActiveController {
     pub(super) backlog: Backlog,
     pub(super) sessions: Sessions,
     /// Brokers whose heartbeat connection ended, and which have not been heard from since.
-    pub(super) detached: BTreeSet<(NodeId, BrokerEpoch)>,
+    pub(super) detached: SortedSet<(NodeId, BrokerEpoch)>,
     pub(super) silences: BrokerSilences,
     pub(super) balancer: Balancer,
     pub(super) handovers: Handovers,
@@ -76,7 +77,7 @@ pub(super) struct ActiveController {
     pub(super) since: Duration,
     balanced_at: Duration,
     /// Brokers that have restarted and wait for their leaderships, each with the time since which it is in sync.
-    returning: BTreeMap<NodeId, Option<Duration>>,
+    returning: SortedMap<NodeId, Option<Duration>>,
     tokens_at: Duration,
 }
 
@@ -377,7 +378,7 @@ impl Quorum {
             leader,
             backlog: Backlog::default(),
             sessions,
-            detached: BTreeSet::new(),
+            detached: SortedSet::new(),
             silences: BrokerSilences::default(),
             balancer,
             handovers: Handovers::default(),

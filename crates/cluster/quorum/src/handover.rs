@@ -9,12 +9,11 @@
 //!
 //! All of this is in memory. Other commands go on meanwhile, and fencing never waits. A leader's hold expires by itself.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use chronik_metadata::cluster::{Command, Partition, PartitionKey};
 use chronik_metadata::records::{Change, Record};
-use chronik_types::{BrokerEpoch, ErrorCode, LeaderEpoch, Millis, NodeId};
+use chronik_types::{BrokerEpoch, ErrorCode, LeaderEpoch, Millis, NodeId, SortedMap, SortedSet};
 
 use super::backlog::Submitted;
 use super::control::ActiveController;
@@ -43,7 +42,7 @@ struct Participant {
 struct Deferred {
     submitted: Submitted,
     /// The handovers that it still waits for.
-    missing: BTreeSet<Handover>,
+    missing: SortedSet<Handover>,
     /// When they are to start, in elapsed time.
     start: Duration,
     /// The brokers that were active when it was set aside.
@@ -53,10 +52,10 @@ struct Deferred {
 /// The planned changes of leader.
 #[derive(Default)]
 pub(super) struct Handovers {
-    brokers: BTreeMap<NodeId, Participant>,
+    brokers: SortedMap<NodeId, Participant>,
     deferred: Vec<Deferred>,
     /// In which epoch, and when, leaders have reported that they are ready.
-    ready: BTreeMap<Handover, (LeaderEpoch, Duration)>,
+    ready: SortedMap<Handover, (LeaderEpoch, Duration)>,
 }
 
 impl Handovers {
@@ -80,7 +79,7 @@ impl ActiveController {
         command: &Command,
         at: Millis,
         now: Duration,
-    ) -> (BTreeSet<Handover>, Duration) {
+    ) -> (SortedSet<Handover>, Duration) {
         let is_planned = matches!(
             command,
             Command::ElectLeaders(_)
@@ -90,7 +89,7 @@ impl ActiveController {
                 | Command::UnregisterBroker(_)
         );
         if !is_planned || self.handovers.brokers.is_empty() {
-            return (BTreeSet::new(), Duration::ZERO);
+            return (SortedSet::new(), Duration::ZERO);
         }
         let mut longest = Duration::ZERO;
         let changes = self.leader.preview(at, command.clone());
@@ -216,7 +215,7 @@ impl Quorum {
         let handovers = deferred.flat_map(|it| it.missing.iter().map(|handover| (handover, it.start)));
         let own = handovers.filter(|((leader, _), _)| *leader == id);
         let start = own.clone().map(|(_, start)| start).min().unwrap_or(now);
-        let announced: BTreeSet<PartitionKey> = own.map(|((_, key), _)| *key).collect();
+        let announced: SortedSet<PartitionKey> = own.map(|((_, key), _)| *key).collect();
         self.settle(state);
         (announced.into_iter().collect(), start.saturating_sub(now))
     }

@@ -3,13 +3,12 @@
 //! The quorum pushes each image and continues at once. The loader's callback opens partitions, changes their roles and
 //! removes them on a separate thread, so a change to many partitions never blocks the quorum.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use chronik_metadata::image::{MetadataImage, Published};
 use chronik_runtime::env::{Env, Urgency};
 use chronik_runtime::wait::{Changes, Wait};
-use chronik_types::{Name, Offset};
+use chronik_types::{Name, Offset, SortedSet};
 use parking_lot::Mutex;
 
 /// The callback that applies the difference between an image and the previous one. Called in order, one call at a time.
@@ -31,7 +30,7 @@ struct State {
     end: Offset,
     loaded: Option<Arc<MetadataImage>>,
     /// `None` until they are first taken, which a node without the broker role never does.
-    changed_topics: Option<BTreeSet<Name>>,
+    changed_topics: Option<SortedSet<Name>>,
 }
 
 impl ImageLoader {
@@ -80,10 +79,10 @@ impl ImageLoader {
 
     /// Returns the image that was loaded last, and the topics that have changed since the previous call. At the first
     /// call, all have.
-    pub fn take_changes(&self) -> Option<(Arc<MetadataImage>, BTreeSet<Name>)> {
+    pub fn take_changes(&self) -> Option<(Arc<MetadataImage>, SortedSet<Name>)> {
         let mut state = self.state.lock();
         let image = state.loaded.clone()?;
-        let changed = state.changed_topics.replace(BTreeSet::new());
+        let changed = state.changed_topics.replace(SortedSet::new());
         drop(state);
         let topics =
             changed.unwrap_or_else(|| image.state.topics().map(|topic| topic.name.clone()).collect());

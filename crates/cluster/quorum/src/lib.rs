@@ -43,7 +43,7 @@ mod timer;
 mod vote;
 mod warnings;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::atomic::{AtomicI16, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -60,7 +60,7 @@ use chronik_runtime::env::Env;
 use chronik_runtime::metrics::Metrics;
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::{Changes, Wait, WaitOrDeadline};
-use chronik_types::{ErrorCode, LeaderEpoch, NodeId, Offset};
+use chronik_types::{ErrorCode, LeaderEpoch, NodeId, Offset, SortedMap};
 
 use balancer::BalanceMetrics;
 pub use committed::Committed;
@@ -133,7 +133,7 @@ struct State {
     listeners: ListenerWatches,
     timer: Timer,
     /// Inbound requests that raft has not answered yet.
-    inbound: BTreeMap<Token, Arc<Slot>>,
+    inbound: SortedMap<Token, Arc<Slot>>,
     next_token: u64,
     builder: ImageBuilder,
     /// The offset up to which the builder has to apply the log.
@@ -202,7 +202,7 @@ impl Quorum {
             failure_timeout: None,
             listeners: ListenerWatches::default(),
             timer: Timer::default(),
-            inbound: BTreeMap::new(),
+            inbound: SortedMap::new(),
             next_token: 0,
             builder: booted.builder,
             committed: Offset::ZERO,

@@ -6,7 +6,6 @@
 //! is refused. A reset does not count, since a firewall sends those too. A listener without TLS must also have confirmed
 //! the cluster id and the node id. `liveness.rs` draws the conclusions.
 
-use std::collections::BTreeMap;
 use std::future::{Future, poll_fn};
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +17,7 @@ use chronik_runtime::backoff::Backoff;
 use chronik_runtime::env::{ConnectionError, Destination, Env, Hangup, Link, Stage, Task};
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::unless;
-use chronik_types::{BrokerEpoch, ErrorCode, NodeId};
+use chronik_types::{BrokerEpoch, ErrorCode, NodeId, SortedMap};
 use chronik_wire::client::{PeerVersions, api_versions_request, encode_request};
 use chronik_wire::messages::ApiVersionsRequest;
 
@@ -45,7 +44,7 @@ pub(super) enum Listener {
 
 /// The brokers that this node watches.
 #[derive(Default)]
-pub(super) struct ListenerWatches(BTreeMap<(NodeId, BrokerEpoch), Watch>);
+pub(super) struct ListenerWatches(SortedMap<(NodeId, BrokerEpoch), Watch>);
 
 struct Watch {
     listener: Listener,

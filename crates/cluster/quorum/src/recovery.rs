@@ -4,7 +4,6 @@
 //! Reading changes nothing, and goes as far as the files allow. Writing first copies the node's own files to a folder
 //! beside them, and takes effect with the rename of one snapshot.
 
-use std::collections::BTreeSet;
 use std::io::IoSlice;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
@@ -17,7 +16,7 @@ use chronik_raft::{
     ControlRecord, RECOVERY_EPOCHS, SnapshotContext, SnapshotId, VoterSet, is_recovered_since,
 };
 use chronik_records::batch::{Batch, BatchError, BatchIter};
-use chronik_types::{LeaderEpoch, Millis, NodeId, Offset, PartitionIndex, TopicId};
+use chronik_types::{LeaderEpoch, Millis, NodeId, Offset, PartitionIndex, SortedSet, TopicId};
 
 use super::batches::{READ_BYTES, control_records, corrupt, for_each_run};
 use super::damage::CATCHING_UP_MARKER;
@@ -206,7 +205,7 @@ impl MetadataCopy {
         &self,
         (disk, dir, bounds): (&dyn Disk, &Path, &LogBounds),
         voters: Option<VoterSet>,
-        awaited: BTreeSet<NodeId>,
+        awaited: SortedSet<NodeId>,
         now: Millis,
     ) -> Result<Option<PathBuf>, LogError> {
         let (id, margins) = self.plan(disk, dir, bounds)?;

@@ -7,13 +7,12 @@
 //! Silence is measured by summing this node's own ticks rather than by subtracting clock readings, so that a node that
 //! was itself paused does not blame the others.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use chronik_raft::{Event, ReplicaDescription, Role};
 use chronik_runtime::health::tick_interval;
-use chronik_types::{BrokerEpoch, NodeId, Offset};
+use chronik_types::{BrokerEpoch, NodeId, Offset, SortedMap};
 
 use super::{Quorum, State};
 
@@ -28,7 +27,7 @@ pub(super) struct LeaderSilence {
 
 /// The brokers that have announced a failure timeout to the active controller.
 #[derive(Default)]
-pub(super) struct BrokerSilences(BTreeMap<NodeId, BrokerSilence>);
+pub(super) struct BrokerSilences(SortedMap<NodeId, BrokerSilence>);
 
 struct BrokerSilence {
     epoch: BrokerEpoch,

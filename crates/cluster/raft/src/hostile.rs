@@ -1,10 +1,10 @@
 //! Fuzzes a node with arbitrary messages in arbitrary order. It may accept or reject them, but must not panic, lower
 //! its epoch or high watermark, or answer a request twice.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_types::{ErrorCode, LeaderEpoch, NodeId, Offset};
+use chronik_types::{ErrorCode, LeaderEpoch, NodeId, Offset, SortedSet};
 
 use crate::{rng::Rng, *};
 
@@ -191,13 +191,13 @@ fn node(seed: u64) -> (Raft, Vec<Action>) {
     Raft::start(Duration::ZERO, options, Boot { log, ..Boot::default() })
 }
 
-fn fuzz(seed: u64) -> BTreeSet<&'static str> {
+fn fuzz(seed: u64) -> SortedSet<&'static str> {
     let (mut raft, first) = node(seed);
     let mut forger = Forger(Rng::new(seed));
     let mut now = Duration::ZERO;
-    let mut unanswered = BTreeSet::new();
+    let mut unanswered = SortedSet::new();
     let mut sent: Vec<(RequestId, RaftRequest)> = Vec::new();
-    let mut roles = BTreeSet::new();
+    let mut roles = SortedSet::new();
     let mut installing = None;
     let mut actions = first;
     for step in 0..400 {
@@ -252,7 +252,7 @@ fn fuzz(seed: u64) -> BTreeSet<&'static str> {
 
 #[test]
 fn no_message_makes_a_node_panic_or_go_back() {
-    let mut roles = BTreeSet::new();
+    let mut roles = SortedSet::new();
     for seed in 0..300 {
         roles.append(&mut fuzz(seed));
     }

@@ -3,9 +3,11 @@
 //!
 //! A role change forgets all requests, and responses to them are ignored.
 
-use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
 
-use chronik_types::{LeaderEpoch, NodeId, Offset};
+use chronik_types::{LeaderEpoch, NodeId, Offset, SortedMap};
 
 use crate::{RequestId, SnapshotId};
 
@@ -68,7 +70,7 @@ impl Peer {
 
 #[derive(Clone, Debug)]
 pub(crate) struct Peers {
-    peers: BTreeMap<NodeId, Peer>,
+    peers: SortedMap<NodeId, Peer>,
     last_id: u64,
     timeout: Duration,
     backoff: Duration,
@@ -76,7 +78,7 @@ pub(crate) struct Peers {
 
 impl Peers {
     pub(crate) fn new(timeout: Duration, backoff: Duration) -> Peers {
-        Peers { peers: BTreeMap::new(), last_id: 0, timeout, backoff }
+        Peers { peers: SortedMap::new(), last_id: 0, timeout, backoff }
     }
 
     pub(crate) fn reset(&mut self) {

@@ -1,11 +1,8 @@
 //! The per-role state, which is dropped when the node leaves the role.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::time::Duration;
 
-use chronik_types::{NodeId, Offset};
+use chronik_types::{NodeId, Offset, SortedMap, SortedSet};
 
 use crate::{Endpoints, FetchRequest, KRaftVersionRange, ReplicaKey, SnapshotId, Token, VoterSet};
 
@@ -61,8 +58,8 @@ impl RoleState {
 /// The votes received so far in an election or pre-vote.
 #[derive(Clone, Debug)]
 pub(crate) struct Ballot {
-    pub(crate) granted: BTreeSet<NodeId>,
-    pub(crate) rejected: BTreeSet<NodeId>,
+    pub(crate) granted: SortedSet<NodeId>,
+    pub(crate) rejected: SortedSet<NodeId>,
     pub(crate) deadline: Duration,
     /// Until then, a pre-vote that is won starts no election, because a rival goes first.
     pub(crate) yields_until: Option<Duration>,
@@ -70,7 +67,7 @@ pub(crate) struct Ballot {
 
 impl Ballot {
     pub(crate) fn new(own: NodeId, deadline: Duration) -> Ballot {
-        Ballot { granted: BTreeSet::from([own]), rejected: BTreeSet::new(), deadline, yields_until: None }
+        Ballot { granted: SortedSet::from([own]), rejected: SortedSet::new(), deadline, yields_until: None }
     }
 
     pub(crate) fn is_won(&self, voters: &VoterSet) -> bool {
@@ -103,7 +100,7 @@ pub(crate) struct Following {
 pub(crate) struct Resigning {
     pub(crate) deadline: Duration,
     pub(crate) preferred: Vec<ReplicaKey>,
-    pub(crate) unacknowledged: BTreeSet<NodeId>,
+    pub(crate) unacknowledged: SortedSet<NodeId>,
 }
 
 /// The leader's view of one replica's progress.
@@ -146,16 +143,16 @@ pub(crate) enum Stage {
 #[derive(Clone, Debug)]
 pub(crate) struct Leading {
     pub(crate) epoch_start: Offset,
-    pub(crate) replicas: BTreeMap<ReplicaKey, Progress>,
+    pub(crate) replicas: SortedMap<ReplicaKey, Progress>,
     /// The voters that have fetched since the check-quorum deadline was set.
-    pub(crate) fetched: BTreeSet<NodeId>,
+    pub(crate) fetched: SortedSet<NodeId>,
     pub(crate) check_quorum_deadline: Duration,
     /// When BeginQuorumEpoch goes (again) to a voter that does not fetch.
-    pub(crate) begin_due: BTreeMap<NodeId, Duration>,
-    pub(crate) parked: BTreeMap<Token, Parked>,
+    pub(crate) begin_due: SortedMap<NodeId, Duration>,
+    pub(crate) parked: SortedMap<Token, Parked>,
     pub(crate) change: Option<Change>,
     /// The identity, endpoints and versions that each voter sent with UpdateRaftVoter while `kraft.version` is 0.
-    pub(crate) voter_infos: BTreeMap<NodeId, (ReplicaKey, Endpoints, KRaftVersionRange)>,
+    pub(crate) voter_infos: SortedMap<NodeId, (ReplicaKey, Endpoints, KRaftVersionRange)>,
 }
 
 /// How long an observer that no longer fetches is listed (Kafka: five minutes).

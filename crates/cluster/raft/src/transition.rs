@@ -4,9 +4,9 @@
 //! another node could see, and forgets all requests in flight. The epoch never decreases, and within an epoch a node
 //! never switches to another candidate or leader.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
-use chronik_types::{ErrorCode, LeaderEpoch, NodeId, Offset};
+use chronik_types::{ErrorCode, LeaderEpoch, NodeId, Offset, SortedMap};
 
 use crate::{
     Action, ControlRecord, Endpoints, LeaderChange, QuorumState, Raft, RaftResponse, ReplicaKey,
@@ -100,9 +100,9 @@ impl Raft {
             fetched: Default::default(),
             check_quorum_deadline: now + self.check_quorum_timeout(),
             begin_due: self.voters().ids().filter(|id| *id != own).map(|id| (id, now)).collect(),
-            parked: BTreeMap::new(),
+            parked: SortedMap::new(),
             change: None,
-            voter_infos: BTreeMap::new(),
+            voter_infos: SortedMap::new(),
         };
         let state = QuorumState { epoch, leader: Some(own), voted: None };
         self.change_role(state, RoleState::Leader(Box::new(leading)), ResignReason::HigherEpoch);

@@ -5,12 +5,10 @@
 //! the upload, and keeps those of the deletion as tombstones. A later one drops these, after their delete horizon. No
 //! other record is touched, and none changes its offset, so Kafka reads what is left as it is.
 
-use std::collections::BTreeMap;
-
 use chronik_log::{ValueRules, Verdict};
 use chronik_records::batch::Record;
 use chronik_records::internal::tier::{self, SegmentId, SegmentState};
-use chronik_types::{Millis, Offset, TopicId};
+use chronik_types::{Millis, Offset, SortedMap, TopicId};
 
 /// The most deleted segments that one pass removes.
 const DELETED_MAX: usize = 250_000;
@@ -26,10 +24,10 @@ pub(crate) struct CatalogRules {
     /// The last offset of the pass. Its record stays, for readers that wait until they have seen the log's last record.
     last: Offset,
     /// The segments that exist so far, each with whether its deletion has begun.
-    existing: BTreeMap<Key, bool>,
+    existing: SortedMap<Key, bool>,
     /// The offset at which each deletion has finished, and whether its tombstones may go. A restore can enter the same
     /// segment again after that offset.
-    deleted: BTreeMap<Key, (Offset, bool)>,
+    deleted: SortedMap<Key, (Offset, bool)>,
 }
 
 impl CatalogRules {
@@ -38,8 +36,8 @@ impl CatalogRules {
         CatalogRules {
             deleted_before,
             last: end.plus(-1),
-            existing: BTreeMap::new(),
-            deleted: BTreeMap::new(),
+            existing: SortedMap::new(),
+            deleted: SortedMap::new(),
         }
     }
 }

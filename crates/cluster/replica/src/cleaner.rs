@@ -6,7 +6,6 @@
 //! `log.cleaner.io.max.bytes.per.second`. It reads without a lock, and its work is discarded if the log is truncated or
 //! closed meanwhile. A corrupt log is reported once and then skipped.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,7 +19,7 @@ use chronik_runtime::clocks::Clocks;
 use chronik_runtime::env::{Env, Urgency};
 use chronik_runtime::metrics::Metrics;
 use chronik_runtime::tasks::Tasks;
-use chronik_types::{Millis, Offset, PartitionIndex, TopicId};
+use chronik_types::{Millis, Offset, PartitionIndex, SortedMap, SortedSet, TopicId};
 use parking_lot::Mutex;
 
 use crate::catalog_rules::CatalogRules;
@@ -54,8 +53,8 @@ pub struct Cleaner {
 #[derive(Default)]
 struct State {
     workers: u32,
-    in_progress: BTreeSet<Key>,
-    uncleanable: BTreeSet<Key>,
+    in_progress: SortedSet<Key>,
+    uncleanable: SortedSet<Key>,
     /// The elapsed time at which the throttle allows more I/O.
     free_at: Duration,
 }
@@ -71,8 +70,8 @@ type Rank = (bool, u64);
 /// The logs that have something to compact and are not being compacted.
 #[derive(Default)]
 struct DirtyLogs {
-    ranks: BTreeMap<Key, Rank>,
-    by_rank: BTreeSet<(Rank, Key)>,
+    ranks: SortedMap<Key, Rank>,
+    by_rank: SortedSet<(Rank, Key)>,
 }
 
 impl DirtyLogs {

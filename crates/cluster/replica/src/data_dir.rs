@@ -4,7 +4,6 @@
 //! KAFKA_STORAGE_ERROR. A full disk is not a failure: writes are refused until there is space again. Nor is a log whose
 //! folder is obstructed: only its partition goes offline.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,7 +16,7 @@ use chronik_log::{Journal, LogBounds, LogDir, LogError};
 use chronik_runtime::blocking::{Steps, end_step};
 use chronik_runtime::env::{Env, Urgency};
 use chronik_runtime::wait::{Changes, Wait};
-use chronik_types::{ErrorCode, Offset, PartitionIndex, TopicId, TopicPartition};
+use chronik_types::{ErrorCode, Offset, PartitionIndex, SortedMap, SortedSet, TopicId, TopicPartition};
 use parking_lot::Mutex;
 use uuid::Uuid;
 
@@ -71,10 +70,10 @@ pub struct DataDir {
     /// The disk space reserved for the quorum, in bytes.
     reserve_bytes: u64,
     /// The logs in which a read found damage, each with the affected offset.
-    damaged: Mutex<BTreeMap<(TopicId, PartitionIndex), Offset>>,
+    damaged: Mutex<SortedMap<(TopicId, PartitionIndex), Offset>>,
     /// The logs that have been found obstructed, and those of them that the broker has not closed yet.
-    obstructed: Mutex<BTreeSet<TopicPartition>>,
-    newly_obstructed: Mutex<BTreeSet<TopicPartition>>,
+    obstructed: Mutex<SortedSet<TopicPartition>>,
+    newly_obstructed: Mutex<SortedSet<TopicPartition>>,
     /// Notified when a read finds damage, or a log is found obstructed.
     pub found_damage: Changes,
     pub losses: crate::lost::Losses,
@@ -347,7 +346,7 @@ impl DataDir {
     }
 
     /// The logs found to be obstructed since this was asked last.
-    pub fn take_obstructed(&self) -> BTreeSet<TopicPartition> {
+    pub fn take_obstructed(&self) -> SortedSet<TopicPartition> {
         std::mem::take(&mut *self.newly_obstructed.lock())
     }
 
@@ -400,7 +399,7 @@ impl DataDir {
     }
 
     /// The logs found to be damaged since this was asked last.
-    pub fn take_damaged(&self) -> BTreeMap<(TopicId, PartitionIndex), Offset> {
+    pub fn take_damaged(&self) -> SortedMap<(TopicId, PartitionIndex), Offset> {
         std::mem::take(&mut *self.damaged.lock())
     }
 

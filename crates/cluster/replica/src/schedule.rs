@@ -171,8 +171,8 @@ impl Schedule {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::{BTreeMap, BTreeSet};
 
+    use chronik_types::{SortedMap, SortedSet};
     use proptest::prelude::*;
 
     use super::*;
@@ -189,8 +189,8 @@ mod tests {
                 steps in prop::collection::vec((0..8u8, 0..200u32, 0..100i64), 0..300),
             ) {
                 let mut schedule = Schedule::default();
-    let mut marked = BTreeSet::new();
-    let mut deadlines = BTreeMap::new();
+    let mut marked = SortedSet::new();
+    let mut deadlines = SortedMap::new();
                 for (what, slot, time) in steps {
                     match what {
                         0 => {

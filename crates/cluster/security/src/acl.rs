@@ -18,7 +18,6 @@
 //! - Brokers trust what the internal topics hold. Changing one needs an ACL that names it exactly, or also
 //!   CLUSTER_ACTION. While Kafka's brokers or another registry may be writing one, its writes follow Kafka's rule.
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -26,8 +25,8 @@ use std::sync::Arc;
 use chronik_config::AuthorizerConfig;
 use chronik_metadata::acl::{Acl, CLUSTER_NAME, WILDCARD, WILDCARD_PRINCIPAL};
 use chronik_metadata::cluster::{ClusterState, InternalTopic, META_TOPIC, REMOTE_LOG_METADATA_TOPIC};
-use chronik_types::Network;
 use chronik_types::acl::{Operation, PatternType, Permission, ResourceType};
+use chronik_types::{Network, SortedSet};
 
 use crate::Principal;
 
@@ -172,7 +171,7 @@ pub fn writers_without_own_acl(
     rules: &AuthorizerConfig,
     state: &ClusterState,
     topic: &str,
-) -> BTreeSet<Arc<str>> {
+) -> SortedSet<Arc<str>> {
     let allowed = |resource, name, operation| {
         let allows = move |acl: &&Arc<Acl>| acl.permission == Permission::Allow && covers(acl, operation);
         state.acls_of(resource, name).filter(allows)
@@ -180,7 +179,7 @@ pub fn writers_without_own_acl(
     let writers = || allowed(ResourceType::Topic, topic, Operation::Write);
     let named = writers().filter(|acl| acl.pattern == PatternType::Literal && &*acl.name == topic);
     let entitled = named.chain(allowed(ResourceType::Cluster, CLUSTER_NAME, Operation::ClusterAction));
-    let entitled: BTreeSet<&str> =
+    let entitled: SortedSet<&str> =
         entitled.map(|acl| &*acl.principal).chain(rules.super_users.iter().map(|user| &**user)).collect();
     let lacks =
         |principal: &Arc<str>| !entitled.contains(&**principal) && !entitled.contains(WILDCARD_PRINCIPAL);

@@ -1,10 +1,9 @@
 //! Merges the JAAS file named by `-Djava.security.auth.login.config` into the node's static configuration.
 
-use std::collections::BTreeMap;
-
 use anyhow::Result;
 use chronik_config::{Layers, SecurityConfig, jaas_section_key};
 use chronik_net::jvm::JvmOptions;
+use chronik_types::SortedMap;
 
 /// Adds the sections of the JAAS file to `file`, the node's static configuration.
 ///
@@ -13,7 +12,7 @@ use chronik_net::jvm::JvmOptions;
 /// causes a warning, since Kafka would not open it.
 pub(super) fn add_sections(
     jvm: &JvmOptions,
-    file: &mut BTreeMap<String, String>,
+    file: &mut SortedMap<String, String>,
     warnings: &mut Vec<String>,
 ) -> Result<()> {
     match jvm.jaas_sections() {
@@ -26,7 +25,7 @@ pub(super) fn add_sections(
     Ok(())
 }
 
-fn is_needed(file: &BTreeMap<String, String>) -> bool {
+fn is_needed(file: &SortedMap<String, String>) -> bool {
     let security = SecurityConfig::resolve(&Layers { file, ..Layers::none() });
     let mut with_sasl = security.listeners().filter(|(_, listener)| listener.protocol.has_sasl());
     with_sasl.any(|(_, listener)| {

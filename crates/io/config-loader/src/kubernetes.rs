@@ -1,13 +1,13 @@
 //! Reads values from the API server of the Kubernetes cluster that the node runs in, as its pod's service account.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::fs;
 
 use anyhow::{Context, Result, bail};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use chronik_net::url::{self, Body};
+use chronik_types::SortedMap;
 use regex::Regex;
 use serde_json::Value;
 
@@ -16,7 +16,7 @@ const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
 /// Fetches each object once, so that a key and its certificate belong together.
 #[derive(Default)]
-pub(super) struct Kubernetes(RefCell<BTreeMap<String, Value>>);
+pub(super) struct Kubernetes(RefCell<SortedMap<String, Value>>);
 
 impl Kubernetes {
     /// Returns the value of `key` in the Secret `NAMESPACE/NAME`, or `NAME` in the pod's namespace. A key with `*` or
@@ -68,7 +68,7 @@ impl Kubernetes {
         let token = format!("Bearer {}", of_account("token")?);
         let ca = format!("{ACCOUNT}/ca.crt");
         let body = Body::empty(Some(&token));
-        let trust = BTreeMap::from([("ssl.truststore.location", ca.as_str())]);
+        let trust = SortedMap::from([("ssl.truststore.location", ca.as_str())]);
         let (status, answer) =
             url::exchange("GET", &format!("https://{host}:{port}/api/v1/{path}"), body, &trust)?;
         let object: Value = serde_json::from_slice(&answer).unwrap_or_default();

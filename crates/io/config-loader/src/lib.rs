@@ -16,13 +16,12 @@ mod review;
 mod settings;
 pub mod validate;
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail};
 use chronik_config::{ConfigError, NodeConfig, PLUGIN_PREFIXES, Scope, concern, find};
 use chronik_net::jvm::{self, JvmOptions};
-use chronik_types::properties;
+use chronik_types::{SortedMap, properties};
 
 use container::Container;
 use review::WRONG;
@@ -48,7 +47,7 @@ pub struct Loaded {
     /// The parsed and validated node configuration.
     pub node: NodeConfig,
     /// Every key that was set: the static layer below the dynamic configuration.
-    pub file: BTreeMap<String, String>,
+    pub file: SortedMap<String, String>,
     /// Remarks about individual settings.
     pub remarks: Vec<Remark>,
     /// Further messages for the operator, a line each.
@@ -123,7 +122,7 @@ pub fn review(file: &Path, environment: &[(String, String)]) -> Result<(Vec<Rema
 ///
 /// # Errors
 /// The file cannot be read, or a provider fails.
-pub fn read(file: &Path) -> Result<BTreeMap<String, String>> {
+pub fn read(file: &Path) -> Result<SortedMap<String, String>> {
     let arguments = Arguments { config: Some(file.to_owned()), set: Vec::new() };
     let gathered = gather(Settings::new(), &arguments, &jvm::environment())?;
     Ok(gathered.settings.into_iter().map(|(key, (value, _))| (key, value)).collect())
@@ -210,7 +209,7 @@ fn finish(gathered: Gathered, own_name: &str) -> Result<Loaded> {
     if has("zookeeper.connect") && !has("process.roles") {
         bail!(WITH_ZOOKEEPER);
     }
-    let mut file: BTreeMap<String, String> =
+    let mut file: SortedMap<String, String> =
         settings.into_iter().map(|(key, (value, _))| (key, value)).collect();
     let mut node = NodeConfig::resolve(&file)
         .map_err(|error| {

@@ -6,12 +6,11 @@
 //! References are resolved once, at startup. A value that a configured provider does not have is an error, where Kafka
 //! would leave the reference unresolved. A reference to an unknown provider stays as it is.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result, anyhow, bail};
-use chronik_types::properties;
+use chronik_types::{SortedMap, properties};
 use regex::{Captures, Regex};
 
 use super::kubernetes::Kubernetes;
@@ -41,10 +40,10 @@ struct Provider {
 /// A provider's class is unknown, or a referenced value does not exist.
 pub(crate) fn resolve(settings: &mut Settings, environment: &[(String, String)]) -> Result<()> {
     let of_providers: Vec<String> = settings.keys().filter(|key| key.starts_with(KEY)).cloned().collect();
-    let configured: BTreeMap<String, (String, Origin)> =
+    let configured: SortedMap<String, (String, Origin)> =
         of_providers.into_iter().filter_map(|key| Some((key.clone(), settings.remove(&key)?))).collect();
     let Some((names, _)) = configured.get(KEY) else { return Ok(()) };
-    let mut providers = BTreeMap::new();
+    let mut providers = SortedMap::new();
     for name in names.split(',').map(str::trim).filter(|name| !name.is_empty()) {
         providers.insert(name, provider(name, &configured)?);
     }
@@ -68,7 +67,7 @@ pub(crate) fn resolve(settings: &mut Settings, environment: &[(String, String)])
     Ok(())
 }
 
-fn provider(name: &str, configured: &BTreeMap<String, (String, Origin)>) -> Result<Provider> {
+fn provider(name: &str, configured: &SortedMap<String, (String, Origin)>) -> Result<Provider> {
     let get = |rest: &str| configured.get(&format!("{KEY}.{name}.{rest}"));
     let (class, origin) =
         get("class").with_context(|| format!("{KEY} names {name}: {KEY}.{name}.class is missing"))?;
@@ -137,7 +136,7 @@ impl Provider {
 mod tests {
     use super::*;
 
-    fn resolved(pairs: &[(&str, String)]) -> Result<BTreeMap<String, String>> {
+    fn resolved(pairs: &[(&str, String)]) -> Result<SortedMap<String, String>> {
         let pairs =
             pairs.iter().map(|(key, value)| ((*key).to_owned(), (value.clone(), Origin::CommandLine)));
         let mut settings: Settings = pairs.collect();

@@ -1,8 +1,9 @@
 //! The settings as they are gathered, each with its origin.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
+
+use chronik_types::SortedMap;
 
 /// Where a value was set.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,4 +30,4 @@ impl fmt::Display for Origin {
 }
 
 /// Every key that was set, with its effective value and that value's origin.
-pub(crate) type Settings = BTreeMap<String, (String, Origin)>;
+pub(crate) type Settings = SortedMap<String, (String, Origin)>;

@@ -2,13 +2,13 @@
 //! and the default trust store. Some other security options cause a warning, and asking for revocation checks prevents
 //! the start.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::sync::LazyLock;
 
 use anyhow::{Context, Result, ensure};
 use chronik_config::{Secret, StoreSource};
 use chronik_security::sasl::JaasEntry;
+use chronik_types::SortedMap;
 
 /// The environment variables that reach Kafka's JVM, in command-line order. A later option overrides an earlier one.
 const VARIABLES: &[&str] = &[
@@ -38,7 +38,7 @@ const IGNORED: &[(&str, &str)] = &[
 ];
 
 /// The system properties that a JVM would get from an environment.
-pub struct JvmOptions(BTreeMap<String, String>);
+pub struct JvmOptions(SortedMap<String, String>);
 
 /// Returns this process's environment. Invalid UTF-8 is replaced instead of rejected, since it may be in other
 /// programs' variables.
@@ -86,8 +86,8 @@ impl JvmOptions {
     ///
     /// # Errors
     /// The file cannot be read or is malformed.
-    pub fn jaas_sections(&self) -> Result<BTreeMap<String, JaasEntry>> {
-        let Some(place) = self.0.get(JAAS_FILE) else { return Ok(BTreeMap::new()) };
+    pub fn jaas_sections(&self) -> Result<SortedMap<String, JaasEntry>> {
+        let Some(place) = self.0.get(JAAS_FILE) else { return Ok(SortedMap::new()) };
         // A second `=` tells Java to read only this file; it is not part of the path.
         let place = place.trim_start_matches('=');
         let path = place.strip_prefix("file://").or_else(|| place.strip_prefix("file:")).unwrap_or(place);

@@ -171,9 +171,9 @@ fn grant(config: &OwnTokenConfig, login: &JaasEntry) -> Result<(String, String)>
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
 
     use chronik_config::SecurityProtocol;
+    use chronik_types::SortedMap;
 
     use super::*;
 
@@ -181,7 +181,7 @@ mod tests {
     fn credentials_come_from_keys_or_else_from_options() {
         let login = JaasEntry::parse(r#"x required clientId=a clientSecret="b/c" scope="d e";"#).unwrap();
         let of = |keys: &[(&str, &str)]| {
-            let keys: BTreeMap<&str, &str> = keys.iter().copied().collect();
+            let keys: SortedMap<&str, &str> = keys.iter().copied().collect();
             let listener = ListenerSecurity::of_client(&keys, SecurityProtocol::SaslSsl, "OAUTHBEARER");
             let (authorization, form) = grant(&listener.sasl.own_token, &login).unwrap();
             let credentials = STANDARD.decode(authorization.strip_prefix("Basic ").unwrap()).unwrap();

@@ -1,10 +1,8 @@
 //! Reads the TLS and SASL settings in a Kafka client's properties: a command's `--command-config`, or a mirror's.
 
-use std::collections::BTreeMap;
-
 use anyhow::{Context, Result, anyhow, bail};
 use chronik_config::{ListenerSecurity, SecurityProtocol};
-use chronik_types::properties;
+use chronik_types::{SortedMap, properties};
 
 use crate::identity::begin_login;
 use crate::kerberos::OwnTickets;
@@ -14,7 +12,7 @@ use crate::own_token::OwnToken;
 const MECHANISM: &str = "GSSAPI";
 
 /// A client's settings by key.
-pub type Properties = BTreeMap<String, String>;
+pub type Properties = SortedMap<String, String>;
 
 /// Parses the content of a properties file.
 ///

@@ -235,12 +235,12 @@ impl Resolve for Resolver {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
     use std::io::{Read, Write};
     use std::net::TcpListener;
     use std::sync::mpsc::{Receiver, channel};
 
     use chronik_config::NoOverrides;
+    use chronik_types::SortedMap;
 
     use super::*;
 
@@ -340,12 +340,12 @@ mod tests {
     fn the_trust_store_decides_about_a_server() {
         let own = format!("{FIXTURES}/openssl.p12");
         let ca = format!("{FIXTURES}/ca.pem");
-        let keys = BTreeMap::from([("ssl.keystore.location", &*own), ("ssl.keystore.password", "secret")]);
+        let keys = SortedMap::from([("ssl.keystore.location", &*own), ("ssl.keystore.password", "secret")]);
         let settings = ListenerSecurity::of_client(&keys, SecurityProtocol::Ssl, "").tls;
         let tls = stores::Stores::read(&settings).unwrap().for_server(&settings).unwrap();
         let url = format!("https://{}/", serve(Some(tls), &[PAGE, PAGE]).0);
         let trusting =
-            |path: &str| read(&url, &Query::get(&BTreeMap::from([("ssl.truststore.location", path)])));
+            |path: &str| read(&url, &Query::get(&SortedMap::from([("ssl.truststore.location", path)])));
         assert_eq!(trusting(&ca).unwrap(), "[]");
         let error = trusting(&format!("{FIXTURES}/old-cas.pem")).unwrap_err();
         let cause = error.downcast_ref::<io::Error>().and_then(io::Error::get_ref).unwrap();

@@ -3,7 +3,6 @@
 //! The configuration wins over the environment. With no credentials in either, the client asks for those of the pod or
 //! the machine.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,6 +14,7 @@ use chronik_config::{
     StoreConfig, TierConfig,
 };
 use chronik_net::{stores, url};
+use chronik_types::SortedMap;
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::client::{HttpClient, HttpConnector};
 use object_store::gcp::GoogleCloudStorageBuilder;
@@ -84,7 +84,7 @@ impl Connector {
     ) -> Result<Connector> {
         let endpoint = endpoint.map(Url::parse).transpose().context("the endpoint is not a URL")?;
         let truststore = truststore.or(variables.get("SSL_CERT_FILE"));
-        let settings = BTreeMap::from_iter(truststore.map(|path| ("ssl.truststore.location", path)));
+        let settings = SortedMap::from_iter(truststore.map(|path| ("ssl.truststore.location", path)));
         let tls =
             stores::tls_of_client(&ListenerSecurity::of_client(&settings, SecurityProtocol::Ssl, "").tls);
         // reqwest takes the process's provider unless it is given a whole configuration.

@@ -3,11 +3,12 @@
 //! A multipart upload that is dropped unfinished is aborted, so the store does not keep its parts. Those of a process
 //! that was killed stay until a lifecycle rule of the bucket removes them.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_runtime::store::{Pending, StoreError, Upload};
+use chronik_types::SortedMap;
 use object_store::multipart::PartId;
 use object_store::path::Path;
 use object_store::{MultipartId, PutMultipartOptions, PutOptions, PutPayload};
@@ -29,7 +30,7 @@ pub(super) struct CloudUpload {
     /// The multipart upload, from its creation until it is complete.
     id: Option<MultipartId>,
     sending: JoinSet<Result<(usize, PartId), StoreError>>,
-    sent: BTreeMap<usize, PartId>,
+    sent: SortedMap<usize, PartId>,
     /// How many parts have been begun.
     parts: usize,
 }
@@ -43,7 +44,7 @@ impl CloudUpload {
             unsent_bytes: 0,
             id: None,
             sending: JoinSet::new(),
-            sent: BTreeMap::new(),
+            sent: SortedMap::new(),
             parts: 0,
         }
     }

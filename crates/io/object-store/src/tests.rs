@@ -1,6 +1,5 @@
 //! The stores, against a folder and against a server on the loopback.
 
-use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -9,6 +8,7 @@ use std::{fs, thread};
 
 use bytes::Bytes;
 use chronik_runtime::store::StoreError;
+use chronik_types::SortedMap;
 
 use super::*;
 
@@ -22,7 +22,7 @@ pub(super) fn pairs(text: &str) -> impl Iterator<Item = (String, String)> {
 }
 
 pub(super) fn config(url: &str, more: &str) -> TierConfig {
-    let file: BTreeMap<String, String> = pairs(&format!("chronik.tier.url={url} {more}")).collect();
+    let file: SortedMap<String, String> = pairs(&format!("chronik.tier.url={url} {more}")).collect();
     TierConfig::resolve(&file).unwrap().unwrap()
 }
 

@@ -1,8 +1,6 @@
 //! `--add-scram`: the initial users of a new cluster, in the syntax of `kafka-storage.sh`
 //! (`org.apache.kafka.metadata.storage.ScramParser`, KIP-900).
 
-use std::collections::BTreeMap;
-
 use anyhow::{Context, Result, bail};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -10,6 +8,7 @@ use chronik_admin::scram::{self, Salted};
 use chronik_metadata::records::UserScramCredentialRecord;
 use chronik_security::sasl::Mechanism;
 use chronik_security::sasl::scram::{Credential, ITERATIONS};
+use chronik_types::SortedMap;
 
 const FORM: &str = "write MECHANISM=[name=alice,password=secret], where MECHANISM is SCRAM-SHA-256 or SCRAM-SHA-512; \
     iterations=4096 and salt=BASE64 may follow, and saltedpassword=BASE64 may replace the password";
@@ -25,7 +24,7 @@ pub fn parse(text: &str) -> Result<UserScramCredentialRecord> {
     };
     let fields = fields.strip_prefix('[').and_then(|fields| fields.strip_suffix(']'));
     let fields = fields.with_context(|| format!("--add-scram: {FORM}"))?;
-    let mut known = BTreeMap::new();
+    let mut known = SortedMap::new();
     for field in fields.split(',') {
         let (name, value) = field.split_once('=').with_context(|| format!("--add-scram: {FORM}"))?;
         let bare = value.strip_prefix('"').and_then(|value| value.strip_suffix('"'));

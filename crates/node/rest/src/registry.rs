@@ -1,6 +1,5 @@
 //! The registry's part of the API: media types, and forwarding to the leader of another registry.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -9,6 +8,7 @@ use chronik_broker::RegistryAnswer;
 use chronik_net::url;
 use chronik_registry::api::{CONTENT_TYPE, Forwarded, Request, Response, negotiate};
 use chronik_registry::{Code, Error};
+use chronik_types::SortedMap;
 use hyper::{Method, header};
 
 use crate::call::Call;
@@ -85,7 +85,7 @@ async fn exchange(
     let send = move || {
         // The thread is taken until the answer comes, even if the client leaves.
         let _permit = permit;
-        let tls = BTreeMap::from_iter(
+        let tls = SortedMap::from_iter(
             config.forward_truststore.map(|path| ("ssl.truststore.location", path.to_string())),
         );
         let authorization = config.forward_authorization.as_ref().map(|secret| secret.reveal());

@@ -7,7 +7,6 @@ pub mod logging;
 mod many_nodes;
 mod process;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -21,6 +20,7 @@ use chronik_log::Files;
 use chronik_log::disk::real::RealDisk;
 use chronik_net::signals::stop_signal;
 use chronik_runtime::env::Env;
+use chronik_types::SortedMap;
 use chronik_wire::Listener;
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
@@ -51,7 +51,7 @@ const WARN_INTERVAL: Duration = Duration::from_secs(5);
 pub struct Launch {
     pub config: NodeConfig,
     /// Every key that was set: the static layer below the dynamic configuration.
-    pub file: BTreeMap<String, String>,
+    pub file: SortedMap<String, String>,
     /// Listener sockets that were bound in advance.
     pub held: Held,
     /// The span within which the node logs.
@@ -60,7 +60,7 @@ pub struct Launch {
 
 impl Launch {
     /// Describes a node that has its process to itself.
-    pub fn alone(config: NodeConfig, file: BTreeMap<String, String>) -> Launch {
+    pub fn alone(config: NodeConfig, file: SortedMap<String, String>) -> Launch {
         Launch { config, file, held: Held::new(), span: Span::none() }
     }
 }

@@ -4,7 +4,6 @@
 //! One node can be stopped and started again. At the end the nodes stop together, so there is no leadership handover,
 //! but their logs are closed cleanly.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::net::Ipv4Addr;
 use std::pin::Pin;
@@ -13,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use chronik_broker::{Node, in_force};
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedMap};
 use parking_lot::Mutex;
 use socket2::Socket;
 use tokio::runtime::Handle;
@@ -49,10 +48,10 @@ pub struct Nodes {
     interceptor: Arc<dyn Interceptor>,
     /// Each holds the listeners of its node's HTTP ports. They stay open while the node is down, so that its clients
     /// wait: they know no other address.
-    launches: BTreeMap<NodeId, Launch>,
-    running: Mutex<BTreeMap<NodeId, Running>>,
+    launches: SortedMap<NodeId, Launch>,
+    running: Mutex<SortedMap<NodeId, Running>>,
     /// The sockets that keep the other ports of stopped nodes, and refuse connections.
-    reserved: Mutex<BTreeMap<NodeId, Vec<(u16, Socket)>>>,
+    reserved: Mutex<SortedMap<NodeId, Vec<(u16, Socket)>>>,
 }
 
 struct Running {
@@ -193,15 +192,15 @@ impl Nodes {
 }
 
 /// Returns the ports of a node's broker and controller listeners, each with the address that it is bound to.
-fn kafka_ports(launch: &Launch) -> BTreeMap<u16, Ipv4Addr> {
+fn kafka_ports(launch: &Launch) -> SortedMap<u16, Ipv4Addr> {
     let listeners = &launch.config.listeners;
     let endpoints = listeners.broker.iter().chain(&listeners.controller);
     endpoints.map(|endpoint| (endpoint.port, endpoint.host.parse().unwrap_or(Ipv4Addr::LOCALHOST))).collect()
 }
 
 /// Waits for all nodes to start. Fails as soon as one of them fails.
-async fn all(starting: &mut JoinSet<Result<Running>>) -> Result<BTreeMap<NodeId, Running>> {
-    let mut nodes = BTreeMap::new();
+async fn all(starting: &mut JoinSet<Result<Running>>) -> Result<SortedMap<NodeId, Running>> {
+    let mut nodes = SortedMap::new();
     while let Some(joined) = starting.join_next().await {
         let running = joined.context("a node panicked at start")??;
         nodes.insert(running.node.id(), running);

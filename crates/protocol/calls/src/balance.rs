@@ -1,8 +1,6 @@
 //! The load that brokers measure, and what the active controller makes of it (docs/design/balancer.md).
 
-use std::collections::BTreeMap;
-
-use chronik_types::{NodeId, PartitionIndex, TopicId};
+use chronik_types::{NodeId, PartitionIndex, SortedMap, TopicId};
 
 crate::field::messages! {
     /// The sustained load of a cluster.
@@ -11,9 +9,9 @@ crate::field::messages! {
         /// For how long all of these brokers have reported to this controller, up to `chronik.balance.window.ms`.
         pub measured_ms: u64,
         /// The brokers that report. The load of any other, and of the partitions that it leads, is unknown.
-        pub brokers: BTreeMap<NodeId, Disks>,
+        pub brokers: SortedMap<NodeId, Disks>,
         /// A partition that is missing here although its leader reports is empty and idle.
-        pub partitions: BTreeMap<(TopicId, PartitionIndex), PartitionLoad>,
+        pub partitions: SortedMap<(TopicId, PartitionIndex), PartitionLoad>,
     }
 
     /// The volumes of a broker's online log directories.
@@ -53,7 +51,7 @@ crate::field::messages! {
         /// The replicas that have been offline for `chronik.balance.heal.delay.ms`.
         pub lost: Vec<(TopicId, PartitionIndex)>,
         /// The replicas of each volume that is filling, by its position in [`Volumes::online`].
-        pub filling: BTreeMap<usize, Vec<(TopicId, PartitionIndex)>>,
+        pub filling: SortedMap<usize, Vec<(TopicId, PartitionIndex)>>,
     }
 
     /// The size of a partition, and its clients' traffic in bytes a second. Replication is not included.
@@ -103,7 +101,7 @@ crate::field::messages! {
         /// `chronik.balance.min.bytes.per.second`.
         pub rate_min: u64,
         /// `chronik.leader.rack`, of the topics that have it.
-        pub leader_racks: BTreeMap<TopicId, String>,
+        pub leader_racks: SortedMap<TopicId, String>,
         /// The brokers whose replicas the automatic mode makes again, even while it waits with other moves.
         pub given_up: Vec<NodeId>,
         /// Why the automatic mode begins no move now, as a clause such as "broker 3 is down".

@@ -4,14 +4,12 @@
 //! [`messages`]. An `Option` is a boolean and then the value, an enum the number of its variant and then its fields,
 //! and a map an array of pairs.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use chronik_types::codec::{DecodeError, Reader, Value, Writer};
-use chronik_types::{Millis, Name, NodeId, Offset, PartitionIndex, TopicId};
+use chronik_types::{Millis, Name, NodeId, Offset, PartitionIndex, SortedMap, TopicId};
 
 /// The fields of structs and the variants of enums, by the name of the type, for the reference page.
-pub type Layouts = BTreeMap<String, Vec<String>>;
+pub type Layouts = SortedMap<String, Vec<String>>;
 
 /// A part of a call's request or response.
 pub trait Field: Sized {
@@ -105,9 +103,9 @@ impl<A: Field, B: Field> Field for (A, B) {
     }
 }
 
-impl<K: Field + Ord, V: Field> Field for BTreeMap<K, V> {
+impl<K: Field + Ord, V: Field> Field for SortedMap<K, V> {
     fn read(from: &mut Reader, what: &'static str) -> Result<Self, DecodeError> {
-        <Vec<(K, V)> as Field>::read(from, what).map(BTreeMap::from_iter)
+        <Vec<(K, V)> as Field>::read(from, what).map(SortedMap::from_iter)
     }
 
     fn write(&self, to: &mut Writer) {
@@ -235,7 +233,7 @@ mod tests {
     messages! {
         pub struct Sample {
             pub select: Option<Select>,
-            pub sizes: BTreeMap<String, u16>,
+            pub sizes: SortedMap<String, u16>,
             pub added: i8 [1..],
         }
     }

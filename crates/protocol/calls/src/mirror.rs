@@ -1,9 +1,8 @@
 //! What commands, brokers and the controller tell each other about mirrors (docs/design/mirroring.md).
 
-use std::collections::BTreeMap;
 use std::fmt::{self, Display};
 
-use chronik_types::{Offset, TopicId};
+use chronik_types::{Offset, SortedMap, TopicId};
 
 /// The name in a [`Difference`] for the items that a source may have without listing them.
 pub const UNLISTED: &str = "(unlisted)";
@@ -45,9 +44,9 @@ crate::field::messages! {
         /// The highest of its partitions, or -1.
         pub leader_epoch: i32,
         /// The valid values of the settings that a mirror follows. Empty if they cannot be read.
-        pub settings: BTreeMap<String, String>,
+        pub settings: SortedMap<String, String>,
         /// If this cluster has a topic of that name: a broker's defaults for its limits and its `cleanup.policy`.
-        pub defaults_here: BTreeMap<String, String>,
+        pub defaults_here: SortedMap<String, String>,
         /// Whether it refuses all producers, as a mirrored or a fenced topic does.
         pub is_read_only: bool,
         /// Whether this cluster has a topic of that name, to which nothing was ever written.
@@ -65,7 +64,7 @@ crate::field::messages! {
     pub struct Status {
         pub mirror: String,
         /// What fails at present, by area (docs/operate/mirroring.md#failures).
-        pub problems: BTreeMap<String, String>,
+        pub problems: SortedMap<String, String>,
         /// The partitions that the broker leads: the read-only ones, or those of the topics that the call names.
         pub partitions: Vec<PartitionStatus>,
         /// Who has written to a forwarding topic at the source within the last minute.
@@ -217,7 +216,7 @@ crate::field::messages! {
         /// Whether it has offsets in any topic.
         pub has_offsets: bool,
         /// Those in the compared topics, by topic and partition. None is beyond the end of the copy.
-        pub offsets: BTreeMap<(String, i32), i64>,
+        pub offsets: SortedMap<(String, i32), i64>,
         /// For a share group: at least this many offsets after those are finished.
         pub finished: i64,
     }

@@ -8,11 +8,10 @@
 //!
 //! A struct or an enum for a new call is declared with [`crate::field::messages`], here or in a module.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_types::{NodeId, Offset, PartitionIndex, TopicId};
+use chronik_types::{NodeId, Offset, PartitionIndex, SortedMap, TopicId};
 
 use crate::{balance, mirror, network, schedule, share, storage, table, task, undelete, zone};
 
@@ -26,7 +25,7 @@ crate::call::calls! {
         versions 0.., by EachBroker, needs [Describe on Cluster, Describe on Topic], Reads;
 
     /// Describes the broker's requests to its object store, and its replicas of these partitions, by topic.
-    DescribeTiering { partitions: BTreeMap<String, Vec<i32>> } -> storage::TierState,
+    DescribeTiering { partitions: SortedMap<String, Vec<i32>> } -> storage::TierState,
         versions 0.., by EachBroker, needs [Describe on Cluster], Reads;
 
     /// Returns the broker's recent bytes by path and zone, and its busiest clients outside its own zone.
@@ -54,7 +53,7 @@ crate::call::calls! {
         versions 0.., by Controller, needs [Delete on Topic(topic)], Changes (topic, topic_id);
 
     /// Returns the bytes that the broker's disks hold of each deleted topic.
-    MeasureKeptLogs {} -> BTreeMap<TopicId, u64>,
+    MeasureKeptLogs {} -> SortedMap<TopicId, u64>,
         versions 0.., by EachBroker, needs [Describe on Cluster], Reads;
 
     /// The first step of an undelete: recovers the broker's logs of a deleted topic, and returns how far they go.
@@ -80,7 +79,7 @@ crate::call::calls! {
 
     /// Counts a share group's records by their state, in those of the partitions that the broker leads. A partition
     /// from which no member has fetched yet has no counts.
-    CountShareRecords { group: String, topic: String, partitions: Vec<i32> } -> BTreeMap<i32, Option<share::Counts>>,
+    CountShareRecords { group: String, topic: String, partitions: Vec<i32> } -> SortedMap<i32, Option<share::Counts>>,
         versions 0.., by Leader, needs [Describe on Group(group), Describe on Topic(topic)], Reads;
 
     /// Counts the paused and blocked records of one share group or of all. It leaves out the share partitions that
@@ -149,7 +148,7 @@ crate::call::calls! {
 
     /// Reports what a mirror would and would not copy. `settings`, by their full keys, override the cluster's, so the
     /// mirror need not exist.
-    CheckMirror { mirror: String, settings: BTreeMap<String, String>, topics: Vec<String> } -> mirror::Report,
+    CheckMirror { mirror: String, settings: SortedMap<String, String>, topics: Vec<String> } -> mirror::Report,
         versions 0.., by AnyBroker, needs [Alter on Cluster], SendsSecret (mirror, topics);
 
     /// Compares one kind of the source's state with this cluster's: all of it, or what concerns these topics. For a
@@ -200,7 +199,7 @@ crate::call::calls! {
         versions 0.., by Controller, needs [ClusterAction on Cluster], Changes (mirror, topics = mirror::names(topics));
 
     /// Gives groups the settings that they have at the source, except those that were changed here.
-    FollowGroupSettings { mirror: String, groups: BTreeMap<String, BTreeMap<String, String>> } -> Vec<mirror::Refusal>,
+    FollowGroupSettings { mirror: String, groups: SortedMap<String, SortedMap<String, String>> } -> Vec<mirror::Refusal>,
         versions 0.., by Controller, needs [ClusterAction on Cluster], Changes (mirror, groups);
 
     /// Takes the next step of a cut-over or a recovery. It is refused unless `broker` coordinates the mirrors.
@@ -225,25 +224,25 @@ crate::call::calls! {
 
     /// Lists the groups that read a topic which is not the mirror's, for each partition of `__consumer_offsets` that
     /// the broker has loaded.
-    ListLocalGroups { mirror: String } -> BTreeMap<PartitionIndex, Vec<String>>,
+    ListLocalGroups { mirror: String } -> SortedMap<PartitionIndex, Vec<String>>,
         versions 0.., by EachBroker, needs [ClusterAction on Cluster], Reads;
 
     /// Lists the transactional ids with this producer id, or else those that are no unused imports, for each partition
     /// of `__transaction_state` that the broker has loaded.
-    ListLocalTransactionalIds { producer_id: Option<i64> } -> BTreeMap<PartitionIndex, Vec<String>>,
+    ListLocalTransactionalIds { producer_id: Option<i64> } -> SortedMap<PartitionIndex, Vec<String>>,
         versions 0.., by EachBroker, needs [ClusterAction on Cluster], Reads;
 
     /// Returns the stored state of each topic, by key, or nothing for a topic that does not exist. Topics without the
     /// right are left out.
-    DescribeTopicState { topics: Vec<String> } -> BTreeMap<String, Option<BTreeMap<String, String>>>,
+    DescribeTopicState { topics: Vec<String> } -> SortedMap<String, Option<SortedMap<String, String>>>,
         versions 0.., by AnyBroker, needs [DescribeConfigs on Topic], Reads;
 
     /// Returns the stored state of the cluster, by key.
-    DescribeClusterState {} -> BTreeMap<String, String>,
+    DescribeClusterState {} -> SortedMap<String, String>,
         versions 0.., by AnyBroker, needs [DescribeConfigs on Cluster], Reads;
 
     /// Returns the groups of each user who has any.
-    DescribeUserGroups {} -> BTreeMap<String, Memberships>,
+    DescribeUserGroups {} -> SortedMap<String, Memberships>,
         versions 0.., by AnyBroker, needs [Describe on Cluster], Reads;
 
     /// Adds a user to a group, or removes the user from it.
@@ -291,7 +290,7 @@ crate::call::calls! {
         topic: String,
         partitions: i32,
         replication_factor: i16,
-        settings: BTreeMap<String, String>,
+        settings: SortedMap<String, String>,
         table_origin: String,
     } -> (),
         versions 0.., by Controller, needs [Alter on Cluster, Create on Cluster],
@@ -319,7 +318,7 @@ crate::call::calls! {
         versions 0.., by Controller, needs [ClusterAction on Cluster], Reads;
 
     /// Returns the brokers' volumes, and the replicas that stay offline although their broker runs.
-    DescribeDiskHealth {} -> BTreeMap<NodeId, balance::DiskHealth>,
+    DescribeDiskHealth {} -> SortedMap<NodeId, balance::DiskHealth>,
         versions 0.., by Controller, needs [Describe on Cluster], Reads;
 
     /// Describes the automatic balancing: its settings, its moves under way, and why it waits.

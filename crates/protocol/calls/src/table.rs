@@ -1,8 +1,6 @@
 //! The calls about tables (docs/design/tables.md). Only a table's committer answers for it.
 
-use std::collections::BTreeMap;
-
-use chronik_types::TopicId;
+use chronik_types::{SortedMap, TopicId};
 
 /// The namespace of all tables in the built-in catalog.
 pub const NAMESPACE: &str = "kafka";
@@ -94,7 +92,7 @@ crate::field::messages! {
         /// Those of them that were taken from the old files, since the topic no longer has their records.
         pub kept_rows: u64,
         /// How the new table differs from the old one, by subject.
-        pub differences: BTreeMap<String, String>,
+        pub differences: SortedMap<String, String>,
         pub is_replaced: bool,
     }
 

@@ -14,6 +14,7 @@ pub mod planted;
 pub mod properties;
 pub mod share;
 mod size;
+pub mod sorted;
 mod sparse;
 mod topic_name;
 
@@ -26,5 +27,6 @@ pub use ids::{
 pub use network::{InvalidNetwork, Network};
 pub use partition_map::{PartitionMap, PartitionOf};
 pub use size::size_text;
+pub use sorted::{SortedMap, SortedSet};
 pub use sparse::{Emptiable, Sparse};
 pub use topic_name::check_topic_name;

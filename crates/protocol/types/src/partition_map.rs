@@ -207,11 +207,11 @@ impl<K: PartitionOf + Debug, V: Debug> Debug for PartitionMap<K, V> {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
 
     use proptest::prelude::*;
 
     use super::*;
+    use crate::SortedMap;
 
     fn key() -> impl Strategy<Value = TopicPartition> {
         let index = prop_oneof![9 => -70..140, 1 => Just(i32::MIN), 1 => Just(i32::MAX)];
@@ -222,7 +222,7 @@ mod tests {
             #[test]
             fn it_behaves_as_a_map(calls in prop::collection::vec((key(), any::<Option<u8>>()), 0..600)) {
     let mut map = PartitionMap::default();
-    let mut model = BTreeMap::new();
+    let mut model = SortedMap::new();
                 for (key, value) in calls {
                     prop_assert_eq!(map.get(&key), model.get(&key));
                     match value {

@@ -1,11 +1,9 @@
 //! The client side of the protocol: frames requests and decodes responses. Used by the CLI, by brokers that call other
 //! nodes, and by tests.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
-use chronik_types::ErrorCode;
 use chronik_types::codec::{DecodeError, EncodeError, Reader, Writer};
+use chronik_types::{ErrorCode, SortedMap};
 
 use crate::messages::api_versions_response::ApiVersion;
 use crate::messages::{ApiVersionsRequest, Message, RequestMessage};
@@ -19,7 +17,7 @@ pub const SOFTWARE_NAME: &str = "chronik";
 
 /// The oldest and newest version that a peer offers of each API, by key.
 #[derive(Clone, Debug, Default)]
-pub struct PeerVersions(BTreeMap<i16, (i16, i16)>);
+pub struct PeerVersions(SortedMap<i16, (i16, i16)>);
 
 impl PeerVersions {
     /// Decodes the response to an ApiVersions request at `version`. Returns its error code too.

@@ -1,11 +1,9 @@
 //! A Metadata response whose topics are encoded one at a time. A tree of objects for all partitions of a cluster would
 //! take several times the memory of their bytes, and most of the time.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
-use chronik_types::ErrorCode;
 use chronik_types::codec::{EncodeError, Value, Writer};
+use chronik_types::{ErrorCode, SortedMap};
 
 use crate::api::ApiKey;
 use crate::header::RequestHeader;
@@ -23,7 +21,7 @@ pub struct EncodedTopics {
     out: Writer,
     partition: MetadataResponsePartition,
     /// How often each error code occurs, `NONE` included.
-    errors: BTreeMap<i16, u64>,
+    errors: SortedMap<i16, u64>,
 }
 
 impl EncodedTopics {
@@ -34,7 +32,7 @@ impl EncodedTopics {
             chunks: Vec::new(),
             out: writer(version),
             partition: MetadataResponsePartition::default(),
-            errors: BTreeMap::new(),
+            errors: SortedMap::new(),
         }
     }
 

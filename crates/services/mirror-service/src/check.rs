@@ -1,6 +1,5 @@
 //! Finds out what a mirror with given settings would copy, and what would not follow. It changes nothing on either side.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +14,7 @@ use chronik_metadata::mirror::{Finding, Report, SourceTopic, was_deleted};
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::unless;
 use chronik_types::acl::Operation;
-use chronik_types::{ErrorCode, Name, TopicId};
+use chronik_types::{ErrorCode, Name, SortedMap, SortedSet, TopicId};
 use chronik_wire::api::ApiKey;
 use chronik_wire::messages::metadata_request::MetadataRequestTopic;
 use chronik_wire::messages::{DescribeClientQuotasRequest, MetadataRequest};
@@ -82,12 +81,12 @@ struct Check<'a> {
 pub(crate) async fn check(
     cluster: &Arc<Cluster>,
     name: &str,
-    settings: BTreeMap<String, String>,
+    settings: SortedMap<String, String>,
     topics: &[String],
 ) -> Result<Report, String> {
     let image = cluster.image();
     let stored = image.state.config(&ConfigResource::all_brokers()).into_iter().flat_map(|all| all.iter());
-    let mut all: BTreeMap<String, String> =
+    let mut all: SortedMap<String, String> =
         stored.map(|(key, value)| (key.to_string(), value.to_string())).collect();
     // The stored login goes to no other address.
     let servers = MirrorConfig::key(name, "bootstrap.servers");
@@ -226,7 +225,7 @@ impl Check<'_> {
         let remedy = "Check the names, and that the mirror's login has Describe on the topics.";
         self.name(true, "The source shows no topic", literal, remedy);
         self.name(false, "No topic of the source matches", open, remedy);
-        let mut clashes: BTreeMap<_, Vec<&str>> = BTreeMap::new();
+        let mut clashes: SortedMap<_, Vec<&str>> = SortedMap::new();
         for topic in topics {
             if let Some(clash) = clash(state, &self.config.name, topic) {
                 clashes.entry(clash).or_default().push(&topic.name);
@@ -266,7 +265,7 @@ impl Check<'_> {
     }
 
     async fn settings(&mut self) {
-        let mut keys = BTreeSet::new();
+        let mut keys = SortedSet::new();
         let mut tiered = Vec::new();
         for (topic, entries) in describe(self.source, &self.names(), None).await.unwrap_or_default() {
             for entry in entries.into_iter().flatten() {
@@ -322,7 +321,7 @@ impl Check<'_> {
         Ok(())
     }
 
-    fn schemas(&mut self, at_source: BTreeSet<&str>) {
+    fn schemas(&mut self, at_source: SortedSet<&str>) {
         let registry = self.cluster.options.registry.as_ref();
         let topic = registry.map_or(SCHEMAS, |registry| &*registry.topic);
         let is_mirrored =
@@ -401,9 +400,10 @@ impl Check<'_> {
             let text = format!("The source has {} ACLs, which do not follow.", acls.len());
             self.add(false, text, "Copy them with --acls, if its principals mean the same people here.");
         }
-        let users: BTreeSet<String> =
+        let users: SortedSet<String> =
             state.scram_credentials().map(|one| format!("User:{}", one.name)).collect();
-        let groups: BTreeSet<&str> = acls.iter().filter_map(chronik_metadata::acl::Acl::user_group).collect();
+        let groups: SortedSet<&str> =
+            acls.iter().filter_map(chronik_metadata::acl::Acl::user_group).collect();
         let remedy =
             "Declare them with `chronik user join`, or set chronik.sasl.oauthbearer.groups.claim.name.";
         self.name(
@@ -412,7 +412,7 @@ impl Check<'_> {
             groups,
             remedy,
         );
-        let principals: BTreeSet<&str> =
+        let principals: SortedSet<&str> =
             acls.iter().filter(|acl| acl.user_group().is_none()).map(|acl| &*acl.principal).collect();
         let unknown =
             principals.into_iter().filter(|one| *one != WILDCARD_PRINCIPAL && !users.contains(*one));

@@ -1,7 +1,6 @@
 //! The work that one broker does for the whole mirror: it follows the source's topics, ends recoveries, and drives
 //! cut-overs. That broker is the first active one, and the controller refuses the steps of any other.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +11,7 @@ use chronik_config::MirrorState;
 use chronik_metadata::cluster::ClusterState;
 use chronik_metadata::mirror::{self, PartitionStatus, Refusal, SourceTopic, Survey};
 use chronik_runtime::wait::unless;
-use chronik_types::{Name, NodeId};
+use chronik_types::{Name, NodeId, SortedMap};
 use futures_util::future::{join_all, join5};
 
 use crate::check::list;
@@ -51,7 +50,7 @@ pub(crate) async fn run(mirror: Arc<Mirror>) {
 
 async fn follow_topics(mirror: &Mirror) {
     // What the controller has accepted.
-    let mut followed = BTreeMap::new();
+    let mut followed = SortedMap::new();
     loop {
         let has_work =
             |view: &View| !view.config.topics.is_empty() || view.topics.values().any(|of| follows(of.state));
@@ -84,7 +83,7 @@ pub(crate) fn needs_open_source(state: MirrorState) -> bool {
 async fn follow_once(
     mirror: &Mirror,
     view: &View,
-    followed: &mut BTreeMap<String, SourceTopic>,
+    followed: &mut SortedMap<String, SourceTopic>,
 ) -> Result<(), Error> {
     let state = &view.image.state;
     let known = view.topics_in(follows);
@@ -238,10 +237,10 @@ impl Mirror {
     pub(crate) async fn partitions(
         &self,
         topics: &[Name],
-    ) -> Result<BTreeMap<Name, Vec<Option<PartitionStatus>>>, Error> {
+    ) -> Result<SortedMap<Name, Vec<Option<PartitionStatus>>>, Error> {
         let image = self.view().image;
         let known = || topics.iter().filter_map(|name| image.state.topic_named(name));
-        let mut all: BTreeMap<_, _> =
+        let mut all: SortedMap<_, _> =
             known().map(|topic| (topic.name.clone(), vec![None; topic.partitions.len()])).collect();
         let mut leaders: Vec<NodeId> =
             known().flat_map(|topic| topic.partitions.values()).map(|one| one.leader).collect();

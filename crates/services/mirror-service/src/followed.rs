@@ -1,29 +1,28 @@
 //! The in-memory state of `follow`. It may be lost at any time: what must survive a change of coordinator is in the
 //! coordinators' topics.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_coordinator::group::CopiedOffset;
 use chronik_metadata::mirror::GroupStatus;
 use chronik_runtime::wait::Wait;
-use chronik_types::{Name, TopicPartition};
+use chronik_types::{Name, SortedMap, SortedSet, TopicPartition};
 
 /// What a broker remembers of the groups and transactional ids that follow a mirror's source.
 #[derive(Default)]
 pub(crate) struct Followed {
-    pub(crate) groups: BTreeMap<Name, Group>,
+    pub(crate) groups: SortedMap<Name, Group>,
     /// The number of the latest snapshot of the source's offsets. An older snapshot never overwrites a newer one.
     pub(crate) last_snapshot: u64,
     /// Snapshots up to this number were taken before a recovery, and are discarded.
     pub(crate) rewound: u64,
     /// The copies that clients wait for.
-    pub(crate) arrivals: BTreeMap<(Name, Client), Arrival>,
+    pub(crate) arrivals: SortedMap<(Name, Client), Arrival>,
     /// The ids that are looked up at the source, each with the time at which that ended.
-    pub(crate) lookups: BTreeMap<Name, Option<Duration>>,
+    pub(crate) lookups: SortedMap<Name, Option<Duration>>,
     /// The ids of held producers whose transactions have just been looked for at the source.
-    pub(crate) interrupted: BTreeSet<Name>,
+    pub(crate) interrupted: SortedSet<Name>,
     /// When the oldest request began that the source has not answered.
     pub(crate) silent_since: Option<Duration>,
 }
@@ -46,7 +45,7 @@ pub(crate) struct Group {
     /// When the last snapshot was taken that equals the group's offsets here.
     pub(crate) in_sync_at: Option<Duration>,
     /// The start offsets that this broker has given a share group.
-    pub(crate) starts: BTreeMap<TopicPartition, CopiedOffset>,
+    pub(crate) starts: SortedMap<TopicPartition, CopiedOffset>,
 }
 
 impl Group {

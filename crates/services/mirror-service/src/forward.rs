@@ -3,7 +3,6 @@
 //! A batch is sent unchanged, and in the order of its connection. It is acknowledged only when the copy has brought it
 //! back and it is committed here. So no acknowledged record is left behind, whenever the mirror stops.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -18,7 +17,7 @@ use chronik_records::batch::{OwnedHeader, Validated};
 use chronik_replica::partition::Partition;
 use chronik_runtime::blocking;
 use chronik_runtime::wait::{Wait, unless};
-use chronik_types::{ErrorCode, LeaderEpoch, Name, NodeId, Offset};
+use chronik_types::{ErrorCode, LeaderEpoch, Name, NodeId, Offset, SortedMap};
 use chronik_wire::messages::ProduceRequest;
 use chronik_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use chronik_wire::messages::produce_response::PartitionProduceResponse;
@@ -73,7 +72,7 @@ fn refused_by_source(error: &Error) -> Refused {
 #[derive(Default)]
 pub(crate) struct Forwarded {
     /// The number of batches in flight, by partition.
-    in_flight: BTreeMap<Key, usize>,
+    in_flight: SortedMap<Key, usize>,
     bytes: usize,
     pub(crate) producers: Producers,
 }
@@ -141,7 +140,7 @@ impl Mirrors {
         timeout: Duration,
     ) -> BoxFuture<'static, Vec<Outcome>> {
         let outcomes = Arc::new(Mutex::new(vec![Err(ErrorCode::RequestTimedOut.into()); batches.len()]));
-        let mut requests: BTreeMap<(Name, NodeId), Vec<_>> = BTreeMap::new();
+        let mut requests: SortedMap<(Name, NodeId), Vec<_>> = SortedMap::new();
         for (at, batch) in batches.into_iter().enumerate() {
             let key = (Arc::clone(&batch.sent.mirror.name), batch.leader.broker.id);
             requests.entry(key).or_default().push((at, batch));
@@ -233,7 +232,7 @@ impl Mirrors {
     }
 }
 
-type Answers = BTreeMap<(Name, i32), PartitionProduceResponse>;
+type Answers = SortedMap<(Name, i32), PartitionProduceResponse>;
 
 /// Queues the request at once.
 fn send(batches: &[Batch], connection: u64) -> BoxFuture<'static, Result<Answers, Error>> {

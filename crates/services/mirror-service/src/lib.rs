@@ -29,7 +29,6 @@ mod task;
 mod unmoved;
 mod verify;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -42,7 +41,7 @@ use chronik_config::MirrorConfig;
 use chronik_metadata::cluster::ConfigResource;
 use chronik_metadata::image::MetadataImage;
 use chronik_runtime::metrics::Page;
-use chronik_types::Name;
+use chronik_types::{Name, SortedMap};
 
 use error::Error;
 use mirror::{Mirror, Topics, View};
@@ -121,7 +120,7 @@ impl Mirrors {
     fn reconcile(&self, image: &Arc<MetadataImage>, plan: &mut Plan) {
         let settings = image.state.config(&ConfigResource::all_brokers());
         let configs = settings.map(|settings| MirrorConfig::all(settings)).unwrap_or_default();
-        let mut topics: BTreeMap<Name, Topics> = BTreeMap::new();
+        let mut topics: SortedMap<Name, Topics> = SortedMap::new();
         if !configs.is_empty() {
             for (name, of) in image.state.mirrored_topics() {
                 topics.entry(Arc::clone(&of.mirror)).or_default().insert(Arc::clone(name), of);

@@ -1,6 +1,5 @@
 //! One mirror on one broker: its source, its tasks, and what they share.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,7 +15,7 @@ use chronik_runtime::env::Env;
 use chronik_runtime::metrics::Counter;
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::{Changes, until};
-use chronik_types::{ErrorCode, Name, NodeId};
+use chronik_types::{ErrorCode, Name, NodeId, SortedMap};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 
@@ -30,7 +29,7 @@ use crate::{copy, forward};
 const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The topics that a mirror fills or has filled, by name.
-pub(crate) type Topics = BTreeMap<Name, MirroredTopic>;
+pub(crate) type Topics = SortedMap<Name, MirroredTopic>;
 
 /// A mirror in an image that this broker's partitions already follow.
 #[derive(Clone)]
@@ -118,7 +117,7 @@ impl Mirror {
         self.monitor.report(area, reason.map(problem));
     }
 
-    pub(crate) fn problems(&self) -> BTreeMap<String, String> {
+    pub(crate) fn problems(&self) -> SortedMap<String, String> {
         let problems = self.monitor.status().problems.into_iter();
         problems.map(|reported| (reported.area.to_owned(), reported.problem.reason)).collect()
     }

@@ -4,7 +4,6 @@
 //! whose subjects have such an id is not mirrored, and one that gets it later is reported. The registry here causes
 //! none: it takes new ids from [a range of its own](chronik_registry::model::IdRange).
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,7 +18,7 @@ use chronik_metadata::mirror::Survey;
 use chronik_registry::model::{SchemaId, name};
 use chronik_registry::{Decoded, State, Version};
 use chronik_runtime::owner::Owner;
-use chronik_types::{ErrorCode, Offset, PartitionIndex, TopicId};
+use chronik_types::{ErrorCode, Offset, PartitionIndex, SortedMap, TopicId};
 
 use crate::error::Error;
 use crate::mirror::{Mirror, View};
@@ -36,7 +35,7 @@ pub(crate) struct Comparison {
     /// The id and the end of each one's topic. The outcome holds until they change.
     basis: Option<[(TopicId, Offset); 2]>,
     /// The source's subjects that have an id of another schema here, each with the first such id.
-    clashes: BTreeMap<String, SchemaId>,
+    clashes: SortedMap<String, SchemaId>,
 }
 
 /// Reports clashes while topics are copied. It runs on the mirror coordinator.
@@ -76,7 +75,7 @@ pub(crate) async fn note_clashes(mirror: &Mirror, survey: &mut Survey) -> Result
         return Ok(());
     }
     let comparison = compare(mirror).await.map_err(Error::SchemasUnreadable)?;
-    let by_topic: BTreeMap<_, _> =
+    let by_topic: SortedMap<_, _> =
         comparison.clashes.iter().map(|(subject, id)| (name::topic_of(subject), id.0)).collect();
     for topic in new {
         topic.clashing_schema = by_topic.get(&*topic.name).copied();
@@ -116,7 +115,7 @@ async fn compare(mirror: &Mirror) -> Result<Arc<Comparison>, ClientError> {
     Ok(comparison)
 }
 
-fn clashes(own: &State, theirs: &State) -> BTreeMap<String, SchemaId> {
+fn clashes(own: &State, theirs: &State) -> SortedMap<String, SchemaId> {
     let differs = |version: &&Arc<Version>| {
         own.with_id(version.context(), version.id).first().is_some_and(|other| {
             let [a, b] = [&version.content, &other.content];

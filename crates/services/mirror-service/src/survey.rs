@@ -1,6 +1,5 @@
 //! Finds topics at a source, with their ids, partitions and effective settings.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronik_broker_core::cluster::Cluster;
@@ -15,7 +14,7 @@ use chronik_config::{
 };
 use chronik_metadata::cluster::ResourceKind;
 use chronik_metadata::mirror::{MARKER_BYTES, SourceTopic, Survey, can_be_mirrored};
-use chronik_types::{ErrorCode, Name, Offset};
+use chronik_types::{ErrorCode, Name, Offset, SortedMap};
 use chronik_wire::messages::describe_configs_request::DescribeConfigsResource;
 use chronik_wire::messages::describe_configs_response::DescribeConfigsResourceResult;
 use chronik_wire::messages::{DescribeConfigsRequest, RequestMessage};
@@ -31,7 +30,7 @@ const DESCRIBED_MAX: usize = 200;
 const PIPELINED_MAX: usize = 5;
 
 /// The settings of each topic, or why they cannot be read.
-pub(crate) type Described = BTreeMap<Name, Result<Vec<DescribeConfigsResourceResult>, ErrorCode>>;
+pub(crate) type Described = SortedMap<Name, Result<Vec<DescribeConfigsResourceResult>, ErrorCode>>;
 
 /// Whether one of the names or patterns matches.
 pub(crate) fn is_named(patterns: &[String], topic: &str) -> bool {
@@ -46,7 +45,7 @@ pub(crate) async fn survey(
 ) -> Result<Survey, Error> {
     let metadata = source.metadata(named).await?;
     let usable = metadata.topics.iter().filter(|topic| topic.error_code.is_none() && !topic.is_internal);
-    let found: BTreeMap<_, _> = usable
+    let found: SortedMap<_, _> = usable
         .filter_map(|topic| Some((topic.name.clone()?, topic)))
         .filter(|(name, _)| can_be_mirrored(name) && wanted(name))
         .collect();
@@ -61,7 +60,7 @@ pub(crate) async fn survey(
     let topics = found.into_iter().map(|(name, topic)| {
         let mirrored = mirrored.get(&*name);
         let entries = described.get(&name).and_then(|entries| entries.as_ref().ok()).into_iter().flatten();
-        let mut settings: BTreeMap<_, _> = entries
+        let mut settings: SortedMap<_, _> = entries
             .filter_map(|entry| Some((entry.name.to_string(), entry.value.as_deref()?.to_owned())))
             .collect();
         // Servers ignore the list of keys, and old ones allow values that we do not.
@@ -96,7 +95,7 @@ pub(crate) async fn survey(
                 .unwrap_or(1),
             leader_epoch: topic.partitions.iter().map(|one| one.leader_epoch.0).max().unwrap_or(-1),
             settings,
-            defaults_here: BTreeMap::new(),
+            defaults_here: SortedMap::new(),
             is_read_only,
             is_empty_here: false,
             has_begun_here: false,
@@ -108,13 +107,13 @@ pub(crate) async fn survey(
 }
 
 /// Returns those of the topics that the source has itself mirrored. Only Chronik has any.
-async fn mirrored_at(source: &Source, topics: &[Name]) -> Result<BTreeMap<String, MirroredTopic>, Error> {
+async fn mirrored_at(source: &Source, topics: &[Name]) -> Result<SortedMap<String, MirroredTopic>, Error> {
     let call = |part: &[Name]| DescribeTopicState { topics: part.iter().map(ToString::to_string).collect() };
     let replies = match ask_in_parts(source, topics, call).await {
         Err(error) if error.code() == ErrorCode::UnsupportedVersion => Vec::new(),
         replies => replies?,
     };
-    let mut mirrored = BTreeMap::new();
+    let mut mirrored = SortedMap::new();
     for reply in replies {
         let states = reply.result.map_err(|refusal| refusal.code)?;
         mirrored
@@ -182,7 +181,7 @@ pub(crate) fn describe_request(
 }
 
 /// Returns [`SourceTopic::defaults_here`].
-pub(crate) fn defaults_here(cluster: &Cluster) -> BTreeMap<String, String> {
+pub(crate) fn defaults_here(cluster: &Cluster) -> SortedMap<String, String> {
     let keys = [&MirrorConfig::LIMITS[..], &["cleanup.policy"]].concat();
     let defaults =
         cluster.with_layers(&cluster.image(), |layers| describe_topic(&NoOverrides, layers, Some(&keys)));

@@ -3,13 +3,11 @@
 //! A producer id does not show who has moved: all producers without idempotence have -1, and any may move back.
 //! So records are counted. Those that the copy brings beyond what was forwarded were written at the source.
 
-use std::collections::BTreeMap;
-
 use chronik_broker_core::produce::RESERVED_EPOCHS;
 use chronik_broker_core::replicas::replication::Key;
 use chronik_metadata::mirror::UnmovedProducer;
 use chronik_records::batch::Header;
-use chronik_types::{Millis, Name, ProducerId};
+use chronik_types::{Millis, Name, ProducerId, SortedMap};
 
 /// How long a producer is remembered.
 const MEMORY_MS: i64 = 60_000;
@@ -19,9 +17,9 @@ const PRODUCERS_MAX: usize = 10_000;
 #[derive(Default)]
 pub(crate) struct Producers {
     /// The number of forwarded records that have not come back yet.
-    expected: BTreeMap<(Key, ProducerId), i64>,
+    expected: SortedMap<(Key, ProducerId), i64>,
     /// The last write at the source, by producer and topic.
-    unmoved: BTreeMap<ProducerId, BTreeMap<Name, Write>>,
+    unmoved: SortedMap<ProducerId, SortedMap<Name, Write>>,
 }
 
 struct Write {

@@ -1,6 +1,5 @@
 //! Fetches the committed records of `_schemas` from its leader, applies them, and publishes snapshots of the state.
 
-use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +16,7 @@ use chronik_runtime::env::Urgency;
 use chronik_runtime::heavy;
 use chronik_runtime::owner::Owner;
 use chronik_runtime::wait::{unless, until};
-use chronik_types::{ErrorCode, Offset, TopicId};
+use chronik_types::{ErrorCode, Offset, SortedMap, TopicId};
 use futures_util::future::join;
 
 use super::{PARTITION, Registry, Snapshot, TIMEOUT};
@@ -69,7 +68,7 @@ impl Registry {
         };
         let began = env.elapsed();
         let mut is_loaded = false;
-        let from = BTreeMap::from([(PARTITION, own.next)]);
+        let from = SortedMap::from([(PARTITION, own.next)]);
         let mut follower = self.client.follow(&context.tasks, TopicRef::Id(topic), &from, READ);
         let mut chunk = self.read(&mut follower, false, &context.monitor).await;
         loop {

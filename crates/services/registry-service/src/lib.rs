@@ -11,7 +11,6 @@ mod level;
 pub mod validate;
 pub(crate) mod write;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,7 +34,7 @@ use chronik_runtime::owner::Party;
 use chronik_runtime::wait::Changes;
 use chronik_runtime::writers::Writers;
 use chronik_schema::Schema;
-use chronik_types::{Offset, PartitionIndex, TopicId};
+use chronik_types::{Offset, PartitionIndex, SortedMap, TopicId};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
@@ -118,7 +117,7 @@ pub struct Registry {
     writers: Writers,
     parsed: Mutex<Parsed>,
     /// The number of invalid records that were produced to each topic.
-    invalid: Mutex<BTreeMap<Arc<str>, u64>>,
+    invalid: Mutex<SortedMap<Arc<str>, u64>>,
     lines: LineLimit,
 }
 

@@ -17,7 +17,6 @@ mod store;
 mod target;
 mod task;
 
-use std::collections::BTreeMap;
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -34,7 +33,7 @@ use chronik_metadata::cluster::ConfigResource;
 use chronik_replica::watch::Watch;
 use chronik_runtime::metrics::{Counter, Page};
 use chronik_runtime::wait::unless;
-use chronik_types::{ErrorCode, Name, TopicPartition};
+use chronik_types::{ErrorCode, Name, SortedMap, TopicPartition};
 use parking_lot::Mutex;
 
 use crate::status::Handle;
@@ -51,7 +50,7 @@ const DELIVERY: Kind = Kind::per_topic("schedule");
 pub struct Schedules {
     coordinators: Arc<Coordinators>,
     /// The connections to each target.
-    targets: Mutex<BTreeMap<Name, Weak<Connections>>>,
+    targets: Mutex<SortedMap<Name, Weak<Connections>>>,
     /// The broker's settings at the last plan.
     config: Mutex<Arc<BrokerConfig>>,
     /// The number of partitions among which the buffer is divided.

@@ -3,7 +3,6 @@
 //! Rounds go through Produce, so the target's validation applies, and the quotas of the client id
 //! `chronik-schedule-TARGET`.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,7 +22,7 @@ use chronik_runtime::heavy;
 use chronik_runtime::owner::Owner;
 use chronik_runtime::tasks::Tasks;
 use chronik_types::acl::Operation;
-use chronik_types::{ErrorCode, Name, PartitionIndex, TopicId};
+use chronik_types::{ErrorCode, Name, PartitionIndex, SortedMap, TopicId};
 use chronik_wire::messages::DescribeProducersRequest;
 use chronik_wire::messages::describe_producers_request::TopicRequest;
 
@@ -116,12 +115,12 @@ impl Sender {
         &self,
         outbox: Outbox,
         report: impl Fn(String) + Send,
-    ) -> BTreeMap<PartitionIndex, Outcome> {
+    ) -> SortedMap<PartitionIndex, Outcome> {
         let env = &*self.cluster.env;
         let round = outbox.round().expect("only a round is sent");
         let outbox = Arc::new(outbox);
         let began = env.elapsed();
-        let mut outcomes = BTreeMap::new();
+        let mut outcomes = SortedMap::new();
         let mut backoff = Backoff::from_millis(10, 1000);
         loop {
             let problem = match self.target() {
@@ -171,7 +170,7 @@ impl Sender {
         outbox: &Arc<Outbox>,
         round: Round,
         target: Target,
-        outcomes: &mut BTreeMap<PartitionIndex, Outcome>,
+        outcomes: &mut SortedMap<PartitionIndex, Outcome>,
     ) -> Result<(), Error> {
         let env = &*self.cluster.env;
         let now = self.cluster.clocks.now(env);

@@ -3,7 +3,6 @@
 //! Each pass ingests what is committed, answers queries, begins the next round if the last is settled, and tidies up.
 //! Rounds are sent by a task of their own, so that cancellations and queries go on while the target takes nothing.
 
-use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -17,7 +16,7 @@ use chronik_replica::partition::Offsets;
 use chronik_runtime::budget::Kept;
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::{Wait, unless};
-use chronik_types::{Millis, Offset, PartitionIndex, ProducerEpoch, ProducerId};
+use chronik_types::{Millis, Offset, PartitionIndex, ProducerEpoch, ProducerId, SortedMap};
 use parking_lot::Mutex;
 
 use crate::Schedules;
@@ -37,7 +36,7 @@ const HELD_MS_MAX: i64 = 10_000;
 /// The longest sleep while something is to be done, so that a jump of the clock is noticed.
 const SLEEP_MAX: Duration = Duration::from_secs(1);
 
-type Settled = Arc<Mutex<Option<BTreeMap<PartitionIndex, Outcome>>>>;
+type Settled = Arc<Mutex<Option<SortedMap<PartitionIndex, Outcome>>>>;
 
 struct Task<'a> {
     schedules: &'a Schedules,
@@ -158,7 +157,7 @@ async fn make_passes(
         release: None,
     };
     if chronik_types::planted!(RepeatScheduledRound) {
-        drop(task.store.outbox.settle(&BTreeMap::new()));
+        drop(task.store.outbox.settle(&SortedMap::new()));
     }
     if chronik_types::planted!(SkipScheduledRound) {
         let all = 0..task.store.outbox.round().map_or(0, |round| round.partitions);

@@ -3,7 +3,7 @@
 //! Two large schemas can differ in more places than anybody reads. Only the first few of each kind are put
 //! into words and kept, so the set of kinds is always complete.
 
-use std::collections::BTreeMap;
+use chronik_types::SortedMap;
 
 use crate::Incompatibility;
 
@@ -12,7 +12,7 @@ const KEPT_OF_A_KIND: usize = 10;
 #[derive(Default)]
 pub(crate) struct Findings {
     kept: Vec<Incompatibility>,
-    counts: BTreeMap<&'static str, usize>,
+    counts: SortedMap<&'static str, usize>,
 }
 
 impl Findings {

@@ -1,6 +1,5 @@
 //! Answers the calls about share partitions.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronik_broker_core::calls::Handlers;
@@ -11,7 +10,7 @@ use chronik_calls::{
 };
 use chronik_types::acl::ResourceType;
 use chronik_types::share::SharePartitionKey;
-use chronik_types::{ErrorCode, Name, PartitionIndex};
+use chronik_types::{ErrorCode, Name, PartitionIndex, SortedMap, SortedSet};
 use futures_util::future::join_all;
 
 use crate::Shares;
@@ -41,13 +40,13 @@ pub(crate) fn add_handlers(service: &Arc<Shares>, handlers: &mut Handlers) {
 async fn count_all(
     shares: &Shares,
     call: CountShareRecords,
-) -> Result<BTreeMap<i32, Option<Counts>>, Refusal> {
+) -> Result<SortedMap<i32, Option<Counts>>, Refusal> {
     check_share_groups_enabled(shares.cluster())?;
     let image = shares.cluster().image();
     let topic = image.state.topic_id(&call.topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let group = Name::from(call.group);
     let mut counted = Vec::new();
-    for partition in BTreeSet::from_iter(call.partitions).into_iter().map(PartitionIndex) {
+    for partition in SortedSet::from_iter(call.partitions).into_iter().map(PartitionIndex) {
         let source = shares.coordinators.replicas.led_by_id(&image, topic, partition);
         if source.and_then(|source| source.check_leads(source.leader_epoch())).is_ok() {
             let key = SharePartitionKey { group: Arc::clone(&group), topic, partition };

@@ -3,12 +3,11 @@
 //! Each partition of a session is either ready here, or its share partition has the session in its line of
 //! [`super::waiters`] and will make it ready. A parked fetch holds nothing but its place in those lines.
 
-use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 use chronik_runtime::wait::Wait;
-use chronik_types::ErrorCode;
+use chronik_types::{ErrorCode, SortedSet};
 use parking_lot::Mutex;
 
 use super::PartitionId;
@@ -18,7 +17,7 @@ pub struct Inbox(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    ready: BTreeSet<PartitionId>,
+    ready: SortedSet<PartitionId>,
     /// The partition that was visited last. Visits go round, so that a busy partition starves no other.
     visited: Option<PartitionId>,
     /// The partition that has woken the fetch. It is visited first, because it wakes nobody else meanwhile.

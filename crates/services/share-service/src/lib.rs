@@ -19,7 +19,6 @@ mod task;
 mod waiters;
 pub mod write;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,7 +30,7 @@ use chronik_replica::share::{Counts, Refusal, Rules};
 use chronik_runtime::metrics::Page;
 use chronik_runtime::shares::SharePartitionUsage;
 use chronik_types::share::SharePartitionKey;
-use chronik_types::{ErrorCode, Name, PartitionIndex, TopicId};
+use chronik_types::{ErrorCode, Name, PartitionIndex, SortedMap, TopicId};
 use parking_lot::Mutex;
 
 use dead_letters::DeadLetters;
@@ -52,7 +51,7 @@ pub type PartitionId = (TopicId, PartitionIndex);
 pub struct Shares {
     coordinators: Arc<Coordinators>,
     pub sessions: Sessions,
-    queues: Mutex<BTreeMap<SharePartitionKey, Arc<Queue>>>,
+    queues: Mutex<SortedMap<SharePartitionKey, Arc<Queue>>>,
     dead_letters: DeadLetters,
 }
 

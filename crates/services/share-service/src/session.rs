@@ -6,13 +6,12 @@
 //! One principal may use all sessions while nobody else needs any. Once they are used up, a principal that has fewer
 //! takes them from the one that has the most. The same holds for the partitions in all sessions.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use chronik_replica::share::Refusal;
 use chronik_types::share::SharePartitionKey;
-use chronik_types::{ErrorCode, Name};
+use chronik_types::{ErrorCode, Name, SortedMap};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::inbox::Inbox;
@@ -51,9 +50,9 @@ pub struct Sessions {
 
 #[derive(Default)]
 struct Registry {
-    by_member: BTreeMap<(Name, Name), Arc<Session>>,
+    by_member: SortedMap<(Name, Name), Arc<Session>>,
     /// By the number of the connection, and then the session's own.
-    by_connection: BTreeMap<(u64, u64), Arc<Session>>,
+    by_connection: SortedMap<(u64, u64), Arc<Session>>,
     opened: u64,
 }
 
@@ -74,7 +73,7 @@ struct State {
     /// The epoch of the next request.
     epoch: i32,
     is_closed: bool,
-    partitions: BTreeMap<PartitionId, Entry>,
+    partitions: SortedMap<PartitionId, Entry>,
     unknown: usize,
 }
 
@@ -92,7 +91,7 @@ impl Registry {
     /// Returns the session to close so that `needy` gets room: the largest, and then the newest, of the principal that
     /// has the most by `weight`. `None` if that would leave it with less than `needy`.
     fn victim(&self, needy: &str, weight: impl Fn(&Session) -> usize) -> Option<Arc<Session>> {
-        let mut totals: BTreeMap<&str, usize> = BTreeMap::new();
+        let mut totals: SortedMap<&str, usize> = SortedMap::new();
         for session in self.by_member.values() {
             *totals.entry(&session.principal).or_default() += weight(session);
         }

@@ -3,9 +3,11 @@
 //! Records are offered to the session that has waited longest, and to one at a time: the next is woken when a fetch has
 //! come and has left something. A session that does not come, for instance because its socket is full, loses its turn.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
+
+use chronik_types::{SortedMap, SortedSet};
 
 use super::PartitionId;
 use super::inbox::Inbox;
@@ -23,10 +25,10 @@ struct Subscriber {
 /// Sessions are known by their numbers.
 pub(super) struct Waiters {
     partition: PartitionId,
-    sessions: BTreeMap<u64, Subscriber>,
+    sessions: SortedMap<u64, Subscriber>,
     line: VecDeque<u64>,
     /// The sessions for whose `min_bytes` there is too little. They get in line when the log grows.
-    declined: BTreeSet<u64>,
+    declined: SortedSet<u64>,
     /// Nothing is offered before this time, unless a fetch comes.
     paused_until: Option<Duration>,
 }

@@ -4,7 +4,6 @@
 //! Only the leader of a partition appends to it, fenced by its epoch. For a table of this catalog that append is the
 //! commit, so the store needs no conditional write.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,7 +20,7 @@ use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
 use chronik_replica::partition::{AppendOptions, Fence, Partition};
 use chronik_runtime::wait::{Changes, unless, until};
 use chronik_table::maintenance::Policy;
-use chronik_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId};
+use chronik_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, SortedMap, SortedSet, TopicId};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -115,9 +114,9 @@ struct Followed {
     next: Offset,
     /// Whether it has been read to its end once.
     is_loaded: bool,
-    entries: BTreeMap<TopicId, Arc<Entry>>,
+    entries: SortedMap<TopicId, Arc<Entry>>,
     /// The topics whose entries have a newer format. They are not in `entries`, and must not be written.
-    newer: BTreeSet<TopicId>,
+    newer: SortedSet<TopicId>,
 }
 
 impl Entry {
@@ -154,7 +153,7 @@ impl Catalog {
         let mut entries = self.entries();
         entries.sort_by_key(|entry| entry.created_ms);
         // Only a topic of exactly the same name takes a table's name: another may be somebody else's.
-        let mut holders = BTreeMap::new();
+        let mut holders = SortedMap::new();
         for entry in &entries {
             let holder = holders.entry(table_name(&entry.topic)).or_insert(entry);
             if holder.topic == entry.topic {

@@ -4,7 +4,6 @@
 //! a few bytes can become megabytes. A partition's leader charges each such file to the sender's quota, and refuses a
 //! batch whose files are out of all proportion to what the topic was sent. Records of the current day cost nothing.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,7 +18,7 @@ use chronik_table::columns::Columns;
 use chronik_table::convert::{self, Converter, Halt, Lookup};
 use chronik_table::maintenance;
 use chronik_table::rows::Rows;
-use chronik_types::{ErrorCode, Millis, Name, PartitionIndex, TopicId};
+use chronik_types::{ErrorCode, Millis, Name, PartitionIndex, SortedMap, SortedSet, TopicId};
 
 use crate::files::SCAN_BYTES;
 use crate::ingest::SERVICE;
@@ -35,13 +34,13 @@ const REFILL: Duration = Duration::from_mins(10);
 const DAYS_MAX: usize = 10_000;
 
 /// The topics that were recently sent records of other days.
-pub(crate) type Accounts = BTreeMap<TopicId, Account>;
+pub(crate) type Accounts = SortedMap<TopicId, Account>;
 
 /// What the producers of one topic have caused at this broker. Times are elapsed ones.
 #[derive(Default)]
 pub(crate) struct Account {
     /// The days whose files are paid for, until the table's next round is due.
-    days: BTreeSet<i32>,
+    days: SortedSet<i32>,
     days_until: Duration,
     /// When the topic has regained all that it has used of its allowance.
     refilled_at: Duration,
@@ -51,7 +50,7 @@ pub(crate) struct Account {
 #[derive(Default)]
 struct Survey {
     /// The days that are not paid for.
-    days: BTreeSet<i32>,
+    days: SortedSet<i32>,
     /// The columns that its schemas have.
     width: usize,
     has_unknown_schema: bool,
@@ -146,7 +145,7 @@ impl Tables {
     }
 
     /// Notes that `days` are paid for, if the topic's allowance covers `unpaid_bytes`.
-    fn book(&self, topic_id: TopicId, days: BTreeSet<i32>, unpaid_bytes: u64) -> bool {
+    fn book(&self, topic_id: TopicId, days: SortedSet<i32>, unpaid_bytes: u64) -> bool {
         let interval = Duration::from_millis(config_of(&self.cluster.image().state, topic_id).interval_ms);
         let mut accounts = self.accounts.lock();
         let now = self.env().elapsed();

@@ -3,7 +3,6 @@
 //! Tables name their files by URL. Those of the built-in catalog begin with `s3://` whatever the store is, since the
 //! brokers serve them by S3's protocol. Those of an outside catalog have the store's own URL.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +20,7 @@ use chronik_table::removals::{Offsets, Removals, Removed};
 use chronik_table::rows::Rows;
 use chronik_table::table::{Deletes, Table};
 use chronik_table::{names, upsert};
-use chronik_types::Millis;
+use chronik_types::{Millis, SortedMap};
 use futures_util::future::try_join_all;
 use parking_lot::Mutex;
 
@@ -80,14 +79,14 @@ fn malformed(path: &str, problem: String) -> Failure {
 /// What readers have asked about files, by URL. Files never change, but any broker may delete them.
 #[derive(Default)]
 struct Cache<T> {
-    entries: BTreeMap<String, T>,
+    entries: SortedMap<String, T>,
     cleared_at: Duration,
 }
 
 impl<T> Cache<T> {
     fn insert(&mut self, url: &str, value: T, now: Duration) {
         if self.entries.len() == CACHED_MAX || now >= self.cleared_at + CACHED_FOR {
-            *self = Cache { entries: BTreeMap::new(), cleared_at: now };
+            *self = Cache { entries: SortedMap::new(), cleared_at: now };
         }
         self.entries.insert(url.to_owned(), value);
     }

@@ -5,7 +5,7 @@
 //! beyond what a rule of `chronik.topic.rules` allows their topic to keep. That counts from their arrival, since the
 //! timestamps of a backfill are old before the table could have read it.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use chronik_replica::partition::Partition;
 use chronik_runtime::wait::unless;
 use chronik_tier::Lineage;
 use chronik_tier::planner::{self, Limits, Local};
-use chronik_types::{Offset, PartitionIndex, TopicId};
+use chronik_types::{Offset, PartitionIndex, SortedMap, SortedSet, TopicId};
 use parking_lot::Mutex;
 
 use crate::{Tables, config_of};
@@ -31,7 +31,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(10);
 struct Ends(VecDeque<(Duration, Offset)>);
 
 /// For each partition under a rule, its ends for the bound on time and for the bound on size.
-type Arrivals = BTreeMap<(TopicId, usize), [Ends; 2]>;
+type Arrivals = SortedMap<(TopicId, usize), [Ends; 2]>;
 
 impl Ends {
     /// Notes the present end. Returns an offset below which all records have been here for `age`.
@@ -52,11 +52,11 @@ impl Ends {
 
 pub(crate) async fn run(tables: Arc<Tables>) -> Result<Infallible, Problem> {
     let arrivals = Arc::new(Mutex::new(Arrivals::new()));
-    let mut before = BTreeSet::new();
+    let mut before = SortedSet::new();
     loop {
         let changed = tables.topics_changed.next();
         let advanced = tables.catalog.advanced.next();
-        let topics: BTreeSet<_> = tables.topics.lock().values().copied().collect();
+        let topics: SortedSet<_> = tables.topics.lock().values().copied().collect();
         if topics.is_empty() && before.is_empty() {
             changed.over().await;
             continue;

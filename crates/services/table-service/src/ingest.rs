@@ -4,7 +4,7 @@
 //! other. Each fetch names the epoch of the last batch, so a log that has lost that batch is noticed before anything
 //! that follows it is read.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +29,7 @@ use chronik_table::rebuild::Replay;
 use chronik_table::rows::Rows;
 use chronik_table::table::{Change, Table};
 use chronik_table::upsert::{Warning, placeholders};
-use chronik_types::{ErrorCode, LeaderEpoch, Millis, Name, Offset, PartitionIndex, TopicId};
+use chronik_types::{ErrorCode, LeaderEpoch, Millis, Name, Offset, PartitionIndex, SortedMap, TopicId};
 use parking_lot::Mutex;
 
 use crate::output::Output;
@@ -76,7 +76,7 @@ struct Ingest<'a> {
 /// The rows that are not yet written, and what is known of all records of the round.
 struct Batch {
     converter: Converter,
-    rows: BTreeMap<PartitionValue, Rows>,
+    rows: SortedMap<PartitionValue, Rows>,
     size_bytes: usize,
     kept: Kept,
     bytes_max: usize,
@@ -221,7 +221,7 @@ impl<'a> Ingest<'a> {
                 &table.columns,
                 TableConfig { mode: Some(table.mode), ..config.clone() },
             ),
-            rows: BTreeMap::new(),
+            rows: SortedMap::new(),
             size_bytes: 0,
             kept: tables.cluster.budget.keep(Party::Service(SERVICE), 0),
             bytes_max: tables.rows_bytes_max(),
@@ -371,7 +371,7 @@ impl<'a> Ingest<'a> {
                 let response = response.await?;
                 Error::check(response.error_code, None)?;
                 let answers = response.responses.into_iter().flat_map(|topic| topic.partitions);
-                let mut answers: BTreeMap<_, _> = answers.map(|data| (data.partition_index, data)).collect();
+                let mut answers: SortedMap<_, _> = answers.map(|data| (data.partition_index, data)).collect();
                 let answer =
                     |(index, from)| match answers.remove(&index).ok_or(ErrorCode::ThrottlingQuotaExceeded)? {
                         data if data.diverging_epoch.end_offset >= Offset::ZERO => {

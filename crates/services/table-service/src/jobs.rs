@@ -3,7 +3,6 @@
 //! A table has one job at a time, and a merge is committed or given up before the next job begins. So a sweep never
 //! sees the files of a merge that may still be committed.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronik_runtime::owner::Party;
@@ -13,7 +12,7 @@ use chronik_table::removals::Removals;
 use chronik_table::rows::Rows;
 use chronik_table::table::{Change, Deletes, Table};
 use chronik_table::{maintenance, names};
-use chronik_types::Millis;
+use chronik_types::{Millis, SortedMap, SortedSet};
 use futures_util::future::try_join_all;
 
 use crate::files::CONCURRENT_REQUESTS;
@@ -83,7 +82,7 @@ impl Tables {
             staged
         };
         let staged = self.files.compute(stage).await;
-        let mut groups = BTreeMap::<_, Vec<_>>::new();
+        let mut groups = SortedMap::<_, Vec<_>>::new();
         for entry in
             staged.data_files().filter(|entry| is_old || entry.sequence > table.metadata.last_sequence_number)
         {
@@ -113,7 +112,7 @@ impl Tables {
         let lists = metadata.snapshots.iter().map(|snapshot| snapshot.manifest_list.as_str());
         let manifests = table.manifests.iter().map(|manifest| manifest.listed.path.as_str());
         let live = table.entries().map(|entry| entry.file.path.as_str());
-        let mut named: BTreeSet<_> = own.chain(lists).chain(manifests).chain(live).map(name).collect();
+        let mut named: SortedSet<_> = own.chain(lists).chain(manifests).chain(live).map(name).collect();
         named.extend(Removals::of(&metadata.properties)?.erasure.map(|erasure| name(&erasure.offsets)));
         for snapshots in metadata.snapshots.chunks(CONCURRENT_REQUESTS) {
             let lists =

@@ -33,7 +33,6 @@ mod status;
 mod upsert;
 mod verify;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -53,7 +52,7 @@ use chronik_runtime::metrics::{Page, write_all};
 use chronik_runtime::wait::Changes;
 use chronik_table::convert::{Lookup, Named};
 use chronik_table::maintenance::Policy;
-use chronik_types::{Name, TopicId};
+use chronik_types::{Name, SortedMap, TopicId};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -100,7 +99,7 @@ pub struct Tables {
     catalog: catalog::Catalog,
     session: Mutex<Option<outside::Session>>,
     /// The topics whose `chronik.table` is on.
-    topics: Mutex<BTreeMap<Name, TopicId>>,
+    topics: Mutex<SortedMap<Name, TopicId>>,
     topics_changed: Changes,
     rounds: Semaphore,
     jobs: Semaphore,
@@ -231,7 +230,7 @@ impl Tables {
 
     /// Wants a committer for each table whose partition of `__tables` this broker leads.
     fn plan_committers(self: &Arc<Self>, state: &ClusterState, plan: &mut Plan) {
-        let mut topics: BTreeMap<_, _> =
+        let mut topics: SortedMap<_, _> =
             self.topics.lock().iter().map(|(name, id)| (*id, Arc::clone(name))).collect();
         topics.extend(
             self.catalog.entries().iter().map(|entry| (entry.topic_id(), entry.topic.as_str().into())),

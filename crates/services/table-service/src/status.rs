@@ -1,6 +1,5 @@
 //! What a table's committer shares with requests and with the metrics page.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +8,7 @@ use chronik_calls::table::{Preview, State, Status};
 use chronik_runtime::metrics::{Family, Page};
 use chronik_runtime::wait::Changes;
 use chronik_table::table::Table;
-use chronik_types::{Name, Offset, TopicId};
+use chronik_types::{Name, Offset, SortedMap, TopicId};
 use parking_lot::Mutex;
 
 use crate::catalog::Leadership;
@@ -135,7 +134,7 @@ impl Tables {
     /// Returns the state of some of the tables that this broker commits to.
     pub(crate) fn status(&self, handles: &[Arc<Handle>]) -> Vec<Status> {
         let named = if handles.is_empty() { Vec::new() } else { self.catalog.named() };
-        let named: BTreeMap<_, _> = named.into_iter().map(|one| (one.1.topic_id(), one)).collect();
+        let named: SortedMap<_, _> = named.into_iter().map(|one| (one.1.topic_id(), one)).collect();
         handles.iter().map(|handle| self.status_of(handle, named.get(&handle.topic_id))).collect()
     }
 

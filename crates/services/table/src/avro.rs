@@ -3,11 +3,11 @@
 //! Ours have two fixed schemas and are encoded by hand, with deflate, the one codec that all readers take. Any engine's
 //! are read by the schema in their header, and their fields are found by Iceberg's ids.
 
-use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::sync::LazyLock;
 
 use chronik_schema::{Checks, Format, Json, Schema};
+use chronik_types::SortedMap;
 
 use crate::Error;
 
@@ -92,7 +92,7 @@ pub(crate) fn write(schema: &str, properties: &[(&str, &str)], count: usize, rec
 #[derive(Clone, Copy)]
 pub(crate) struct Record<'a> {
     value: &'a Json,
-    names: &'a BTreeMap<i64, (String, bool)>,
+    names: &'a SortedMap<i64, (String, bool)>,
 }
 
 impl<'a> Record<'a> {
@@ -134,7 +134,7 @@ fn latin1(text: &str) -> Vec<u8> {
     text.chars().map(|one| one as u8).collect()
 }
 
-fn collect_names(schema: &Json, names: &mut BTreeMap<i64, (String, bool)>) {
+fn collect_names(schema: &Json, names: &mut SortedMap<i64, (String, bool)>) {
     if let (Some(id), Some(name)) =
         (schema.get("field-id").and_then(Json::as_i64), schema.get("name").and_then(Json::as_str))
     {
@@ -153,7 +153,7 @@ pub(crate) fn read(file: &[u8], each: &mut dyn FnMut(Record<'_>) -> Option<()>) 
     let text = String::from_utf8(latin1(property("avro.schema").ok_or_else(malformed)?))
         .map_err(Error::malformed)?;
     let schema = parse(&text)?;
-    let mut names = BTreeMap::new();
+    let mut names = SortedMap::new();
     collect_names(&Json::parse(&text).map_err(Error::malformed)?, &mut names);
     let sync = rest.split_off(..SYNC.len()).ok_or_else(malformed)?;
     let mut bytes_left = PLAIN_BYTES_MAX;

@@ -1,7 +1,8 @@
 //! A table's schema, and its JSON in Iceberg's metadata.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
+
+use chronik_types::SortedMap;
 
 pub use chronik_schema::columns::Primitive;
 use serde::{Deserialize, Serialize};
@@ -99,7 +100,7 @@ pub struct Columns {
 }
 
 /// [`Column::sources`] and [`Column::notes`] by id, unless they say no more than the column's name.
-pub(crate) type Sources = BTreeMap<i32, (Vec<String>, Notes)>;
+pub(crate) type Sources = SortedMap<i32, (Vec<String>, Notes)>;
 
 impl Column {
     pub(crate) fn new(id: ColumnId, name: &str, ty: Type) -> Column {

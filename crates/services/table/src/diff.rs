@@ -4,9 +4,9 @@
 //! buckets for each column, so memory does not follow the rows. Every difference is found, and its count is a lower
 //! bound.
 
-use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
 
+use chronik_types::SortedMap;
 use siphasher::sip::SipHasher13;
 
 use crate::cell::Cell;
@@ -30,7 +30,7 @@ pub struct Tally {
     pub offsets: Offsets,
     /// The rows that the other table lacks.
     unmatched: u64,
-    columns: BTreeMap<String, Vec<Bucket>>,
+    columns: SortedMap<String, Vec<Bucket>>,
 }
 
 impl Tally {
@@ -81,8 +81,8 @@ impl Tally {
 pub fn describe(
     (before, old): (&Columns, &Tally),
     (after, new): (&Columns, &Tally),
-) -> BTreeMap<String, String> {
-    let mut found = BTreeMap::new();
+) -> SortedMap<String, String> {
+    let mut found = SortedMap::new();
     for (subject, count) in [("rows that go", old.unmatched), (ROWS_COME, new.unmatched)] {
         found.extend((count > 0).then(|| (subject.to_owned(), count.to_string())));
     }

@@ -3,11 +3,11 @@
 //! A path has the names of fields or of their columns, and the keys of maps, in any case. It passes through lists, and
 //! need not name the branch of a union.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_schema::columns::{Node, NodeId, Shape};
 use chronik_schema::json::{Nesting, TooNested};
+use chronik_types::SortedMap;
 
 use crate::cell::Cell;
 use crate::columns::{Column, DECODED_KEY, EVENT, HEADERS, OWN_PREFIX, Type};
@@ -29,7 +29,7 @@ pub(crate) struct Excluded {
 #[derive(Default)]
 struct Step {
     is_last: bool,
-    next: BTreeMap<String, usize>,
+    next: SortedMap<String, usize>,
 }
 
 impl Excluded {

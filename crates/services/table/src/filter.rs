@@ -98,7 +98,7 @@ impl Filter {
         check_size(given)?;
         let (conditions, misfits): (Vec<Condition>, Vec<_>) =
             given.iter().map(|(path, text)| Condition::new(all, path, text)).unzip();
-        let mut lists = std::collections::BTreeSet::new();
+        let mut lists = chronik_types::SortedSet::new();
         if let Some(second) =
             conditions.iter().find(|one| one.is_in_list && !lists.insert(one.path[0][0].clone()))
         {

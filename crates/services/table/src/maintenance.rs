@@ -1,11 +1,10 @@
 //! Decides which files of a table are merged, dropped or deleted, and which snapshots expire.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_config::{TableConfig, TableMode};
-use chronik_types::Millis;
+use chronik_types::{Millis, SortedMap, SortedSet};
 use serde::{Deserialize, Serialize};
 
 use crate::ages::Ages;
@@ -40,7 +39,7 @@ pub type Merges = Vec<Vec<Arc<Entry>>>;
 #[derive(Default)]
 pub struct Plan {
     /// The paths of the files that are past the table's retention.
-    pub outdated: BTreeSet<String>,
+    pub outdated: SortedSet<String>,
     /// The properties that record their removal.
     pub properties: Properties,
     pub merges: Merges,
@@ -114,7 +113,7 @@ pub fn day(micros: i64) -> i32 {
 pub fn merges(table: &Table, deletes: &Deletes, lag_ms: Option<u64>, now: Millis) -> Merges {
     let ages = Ages::of(&table.metadata.properties);
     let is_old = |entry: &Entry| lag_ms.is_some_and(|lag| ages.age_ms(entry.sequence, now) >= lag - lag / 4);
-    let mut classes = BTreeMap::<_, Vec<Arc<Entry>>>::new();
+    let mut classes = SortedMap::<_, Vec<Arc<Entry>>>::new();
     for entry in table.data_files() {
         let file = &entry.file;
         let deleted: u64 = deletes.own(entry).iter().map(|deletes| deletes.file.rows).sum();
@@ -157,7 +156,7 @@ pub fn merges(table: &Table, deletes: &Deletes, lag_ms: Option<u64>, now: Millis
 }
 
 /// Returns the paths of the data files whose records are all older than `retention_ms`, and of their delete files.
-pub fn outdated(table: &Table, deletes: &Deletes, retention_ms: u64, now: Millis) -> BTreeSet<String> {
+pub fn outdated(table: &Table, deletes: &Deletes, retention_ms: u64, now: Millis) -> SortedSet<String> {
     let limit = now.0.saturating_sub_unsigned(retention_ms).saturating_mul(1000);
     let old = table.data_files().filter(|entry| entry.file.newest.is_some_and(|newest| newest < limit));
     old.flat_map(|entry| deletes.own(entry).iter().chain([entry]))

@@ -5,11 +5,10 @@
 //! Each commit writes a whole file. So that this does not grow with the history, the built-in catalog leaves older
 //! snapshots in the earlier files that have them, and adds those when it loads the table.
 
-use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use chronik_config::TableMode;
-use chronik_types::Millis;
+use chronik_types::{Millis, SortedMap};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -23,7 +22,7 @@ const SNAPSHOTS_MAX: usize = 32;
 /// The branch that is written.
 pub(crate) const MAIN: &str = "main";
 
-pub type Properties = BTreeMap<String, String>;
+pub type Properties = SortedMap<String, String>;
 
 /// The fields that tables of format version 2 have and that are used here.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -45,7 +44,7 @@ pub struct Metadata {
     pub properties: Properties,
     /// -1 or `None` without a snapshot.
     pub current_snapshot_id: Option<i64>,
-    pub refs: BTreeMap<String, Value>,
+    pub refs: SortedMap<String, Value>,
     pub snapshots: Vec<Snapshot>,
     pub snapshot_log: Vec<Value>,
     pub metadata_log: Vec<Value>,

@@ -1,12 +1,11 @@
 //! Puts a [`Cell`] into the columns of the last row. What they do not hold exactly is collected for `_kafka_extra`.
 
-use std::collections::BTreeSet;
-
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use chronik_schema::Json;
 use chronik_schema::columns::TooLarge;
 use chronik_schema::json::Members;
+use chronik_types::SortedSet;
 
 use crate::cast::{Cast, cast};
 use crate::cell::Cell;
@@ -145,7 +144,7 @@ impl<'a> Placer<'a> {
                 if entries.iter().all(|(key, _)| holds(&entry[0], key)) =>
             {
                 self.rows.push_at(column.id, position, None);
-                let mut seen = BTreeSet::new();
+                let mut seen = SortedSet::new();
                 let last: Vec<_> = entries.iter().rev().filter(|(key, _)| seen.insert(key.text())).collect();
                 for (key, value) in last.into_iter().rev() {
                     let outer = self.enter(&key.text());

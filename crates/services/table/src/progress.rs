@@ -1,9 +1,8 @@
 //! How far a table has read its topic. It is kept in the table's properties, and changes only together with its rows.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 
-use chronik_types::{LeaderEpoch, Offset, PartitionIndex};
+use chronik_types::{LeaderEpoch, Offset, PartitionIndex, SortedMap};
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
@@ -43,14 +42,14 @@ pub struct Progress {
     pub diverged_offsets: u64,
     gaps: Vec<String>,
     /// By partition, a range with all offsets that the topic has lost, and whose rows have stayed.
-    divergences: BTreeMap<i32, Range<i64>>,
+    divergences: SortedMap<i32, Range<i64>>,
     /// How queries may differ from the source, with the remedy, by subject.
-    pub warnings: BTreeMap<String, String>,
+    pub warnings: SortedMap<String, String>,
     /// By partition: the rows below this offset may lack a change at their source, of which there is a warning.
     outdated_below: Vec<i64>,
     pub upserts: upsert::State,
     /// The partitions that an upsert table reads again from their starts, each with the position at which that ends.
-    replays: BTreeMap<i32, Position>,
+    replays: SortedMap<i32, Position>,
 }
 
 /// Where a partition is read next.
@@ -109,7 +108,7 @@ impl Progress {
             }
             position
         };
-        let replays: BTreeMap<i32, _> = read(properties, REPLAYS)?;
+        let replays: SortedMap<i32, _> = read(properties, REPLAYS)?;
         Some(Progress {
             replays: replays.into_iter().map(|(index, end)| (index, position(end))).collect(),
             upserts: read(properties, UPSERTS)?,
@@ -134,7 +133,7 @@ impl Progress {
                 .collect()
         };
         let epochs: Vec<_> = self.positions.iter().map(known).collect();
-        let replays: BTreeMap<_, _> =
+        let replays: SortedMap<_, _> =
             self.replays.iter().map(|(index, end)| (index, (end.next.0, known(end)))).collect();
         let upserts = (self.upserts != upsert::State::default())
             .then(|| [(UPSERTS, json!(self.upserts)), (REPLAYS, json!(replays))]);
@@ -263,7 +262,7 @@ impl Progress {
                 .map(|it| if it.next > Offset::ZERO { Position::at(Offset::NONE) } else { *it })
                 .collect(),
             bad_records: 0,
-            warnings: BTreeMap::new(),
+            warnings: SortedMap::new(),
             upserts: self.upserts.anew(),
             ..self.clone()
         };

@@ -3,11 +3,10 @@
 //! A row is replaced only if its record was read again, so whatever the topic has lost stays. Where the topic has
 //! diverged, an offset does not identify a record, and its timestamp and key are compared too.
 
-use std::collections::BTreeSet;
 use std::hash::{Hash, Hasher};
 
 use chronik_records::batch::Record;
-use chronik_types::{Millis, Offset, PartitionIndex};
+use chronik_types::{Millis, Offset, PartitionIndex, SortedSet};
 use siphasher::sip::SipHasher13;
 
 use crate::cell::Cell;
@@ -54,7 +53,7 @@ pub struct Replay {
     removed: Removed,
     read: Offsets,
     /// The hashes of the origins at diverged offsets.
-    diverged: BTreeSet<u64>,
+    diverged: SortedSet<u64>,
     newest: Option<(Millis, PartitionIndex, Offset)>,
 }
 

@@ -3,10 +3,8 @@
 //!
 //! An erasure is remembered by the offsets of its rows, never by their values.
 
-use std::collections::BTreeMap;
-
 use bytes::{Buf, BufMut};
-use chronik_types::{Offset, PartitionIndex};
+use chronik_types::{Offset, PartitionIndex, SortedMap};
 use roaring::RoaringTreemap;
 use serde::{Deserialize, Serialize};
 
@@ -37,7 +35,7 @@ pub struct Erasure {
 
 /// Some offsets of a topic.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Offsets(BTreeMap<PartitionIndex, RoaringTreemap>);
+pub struct Offsets(SortedMap<PartitionIndex, RoaringTreemap>);
 
 /// The records whose rows a table may have removed.
 #[derive(Default)]
@@ -101,7 +99,7 @@ impl Offsets {
     /// # Errors
     /// [`Error::Malformed`] unless [`Offsets::encode`] has written the bytes.
     pub fn decode(mut bytes: &[u8]) -> Result<Offsets, Error> {
-        let mut all = BTreeMap::new();
+        let mut all = SortedMap::new();
         while !bytes.is_empty() {
             let partition = PartitionIndex(bytes.try_get_i32().map_err(Error::malformed)?);
             all.insert(partition, RoaringTreemap::deserialize_from(&mut bytes).map_err(Error::malformed)?);

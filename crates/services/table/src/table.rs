@@ -3,11 +3,10 @@
 //! [`Table::prepare`] is a function of the table, the change and one random number. Nothing that it returns counts until
 //! a catalog has taken its updates.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronik_config::TableMode;
-use chronik_types::Millis;
+use chronik_types::{Millis, SortedMap, SortedSet};
 use serde_json::Value;
 
 use crate::Error;
@@ -50,7 +49,7 @@ pub struct Change {
     pub columns: Option<Arc<Columns>>,
     pub added: Vec<DataFile>,
     /// The paths of live files.
-    pub removed: BTreeSet<String>,
+    pub removed: SortedSet<String>,
     /// Whether the rows stay the same, as in a merge.
     pub keeps_rows: bool,
     pub properties: Properties,
@@ -67,9 +66,9 @@ pub struct Prepared {
 
 /// The delete files of a table, by the data files that they apply to.
 pub struct Deletes {
-    own: BTreeMap<String, Vec<Arc<Entry>>>,
+    own: SortedMap<String, Vec<Arc<Entry>>>,
     /// Delete files of other engines, which may apply to several data files of a partition.
-    shared: BTreeMap<PartitionValue, Vec<Arc<Entry>>>,
+    shared: SortedMap<PartitionValue, Vec<Arc<Entry>>>,
 }
 
 /// The sums over the files of a snapshot.
@@ -223,8 +222,8 @@ impl Table {
         if self.manifests.iter().any(|one| one.listed.spec_id != self.spec.id && !one.entries.is_empty()) {
             return refuse("files with another partitioning");
         }
-        let mut deletes = Deletes { own: BTreeMap::new(), shared: BTreeMap::new() };
-        let mut paths = BTreeSet::new();
+        let mut deletes = Deletes { own: SortedMap::new(), shared: SortedMap::new() };
+        let mut paths = SortedSet::new();
         for entry in self.entries() {
             match (entry.file.content, &entry.file.target) {
                 _ if !paths.insert(&entry.file.path) => return refuse("files twice"),
@@ -334,7 +333,7 @@ impl Table {
         &self,
         has_deletes: bool,
         adds: bool,
-        removed: &BTreeSet<String>,
+        removed: &SortedSet<String>,
     ) -> (Vec<Arc<Manifest>>, Vec<Arc<Manifest>>) {
         let all = self
             .manifests

@@ -44,7 +44,7 @@ impl Topic {
     pub(crate) fn new(settings: &[(&str, &str)], format: Format, schemas: &[&str]) -> Topic {
         let parse = |text: &&str| Arc::new(Schema::parse(format, text, &[], Checks::Stored).unwrap());
         let config =
-            TableConfig::resolve(&settings.iter().copied().collect::<std::collections::BTreeMap<_, _>>());
+            TableConfig::resolve(&settings.iter().copied().collect::<chronik_types::SortedMap<_, _>>());
         let converter = Converter::new(&Arc::new(Columns::initial()), config.clone());
         Topic {
             schemas: schemas.iter().map(parse).collect(),

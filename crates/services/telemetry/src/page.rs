@@ -5,11 +5,11 @@
 //! it has are kept and new ones are left out, unless their principal has fewer than another: they then take the place
 //! of that one's.
 
-use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::time::Duration;
 
 use chronik_runtime::metrics::{self, Family, MetricType};
+use chronik_types::SortedMap;
 use uuid::Uuid;
 
 use crate::otlp::{Attribute, Metric, Number, POINTS_MAX, Payload, Point, Value};
@@ -23,10 +23,10 @@ const RETENTION_MIN: Duration = Duration::from_mins(1);
 
 /// The metrics of all client instances that have pushed recently.
 pub struct Page {
-    clients: BTreeMap<Uuid, Client>,
+    clients: SortedMap<Uuid, Client>,
     series: usize,
     series_max: usize,
-    by_principal: BTreeMap<String, Share>,
+    by_principal: SortedMap<String, Share>,
 }
 
 /// What one principal has on the page.
@@ -46,7 +46,7 @@ struct Client {
     pushed_at: Duration,
     expires_at: Duration,
     /// By name and further labels.
-    series: BTreeMap<(Box<str>, Box<str>), Sample>,
+    series: SortedMap<(Box<str>, Box<str>), Sample>,
 }
 
 struct Sample {
@@ -59,7 +59,7 @@ struct Sample {
 impl Page {
     /// Creates an empty page for at most `series_max` series.
     pub fn new(series_max: usize) -> Page {
-        Page { clients: BTreeMap::new(), series: 0, series_max, by_principal: BTreeMap::new() }
+        Page { clients: SortedMap::new(), series: 0, series_max, by_principal: SortedMap::new() }
     }
 
     /// The number of series that clients have pushed.
@@ -186,7 +186,7 @@ impl Page {
         }
         let mut family =
             Family::new(&mut page, "chronik_client_push_age_seconds", "Time since the last push");
-        let mut families: BTreeMap<&str, Vec<(&str, &str, f64)>> = BTreeMap::new();
+        let mut families: SortedMap<&str, Vec<(&str, &str, f64)>> = SortedMap::new();
         for Client { identity, pushed_at, series, .. } in self.clients.values() {
             add_sample(&mut family, identity, "", now.saturating_sub(*pushed_at).as_secs() as f64);
             for ((name, labels), sample) in series {
@@ -221,7 +221,7 @@ fn add_sample(family: &mut Family<'_>, identity: &str, further: &str, value: f64
 
 /// Applies a data point to its series. Returns `false` if the series cannot have the resulting value.
 fn apply(
-    series: &mut BTreeMap<(Box<str>, Box<str>), Sample>,
+    series: &mut SortedMap<(Box<str>, Box<str>), Sample>,
     key: (Box<str>, Box<str>),
     metric: &Metric<'_>,
     point: &Point<'_>,
@@ -261,7 +261,7 @@ fn identifier(text: &str) -> String {
 /// Returns the attributes as sorted labels, except those that the broker sets itself. `None` if a key is no valid label
 /// name, or if they are too long.
 fn labels(attributes: &[Attribute<'_>], own: &[(&str, String)]) -> Option<String> {
-    let mut labels = BTreeMap::new();
+    let mut labels = SortedMap::new();
     for (key, value) in attributes {
         if !key.starts_with(|first: char| first.is_ascii_alphabetic()) {
             return None;

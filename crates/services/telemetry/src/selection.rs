@@ -3,11 +3,11 @@
 //! The subscription id is computed as Kafka computes it. A client may get its subscription from one broker and push to
 //! another, and in a mixed cluster that one would otherwise refuse the push.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_config::Subscription;
+use chronik_types::SortedSet;
 use chronik_types::java::sort_as_hash_map;
 
 use crate::Origin;
@@ -30,7 +30,7 @@ impl Selection {
     /// Combines the subscriptions that match the client: all their metrics, at the shortest of their intervals.
     pub fn of<'a>(subscriptions: impl IntoIterator<Item = &'a Subscription>, origin: &Origin) -> Selection {
         let mut metrics = Vec::new();
-        let mut seen = BTreeSet::new();
+        let mut seen = SortedSet::new();
         let mut interval_ms = INTERVAL_MS_MAX;
         for subscription in subscriptions {
             if subscription.matches(|selector| origin.property(selector)) {
@@ -60,13 +60,15 @@ impl Selection {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
+
+    use chronik_types::SortedMap;
 
     use super::*;
 
     fn selection(origin: &Origin, subscriptions: &[[&str; 3]]) -> Selection {
         let resolve = |values: &[&str; 3]| {
-            let keys: BTreeMap<_, _> = ["metrics", "interval.ms", "match"].into_iter().zip(*values).collect();
+            let keys: SortedMap<_, _> =
+                ["metrics", "interval.ms", "match"].into_iter().zip(*values).collect();
             Subscription::resolve(&keys).unwrap()
         };
         Selection::of(&subscriptions.iter().map(resolve).collect::<Vec<_>>(), origin)

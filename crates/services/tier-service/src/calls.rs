@@ -1,11 +1,10 @@
 //! Answers the calls about tiered storage.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use chronik_broker_core::calls::Handlers;
 use chronik_calls::{CheckObjectStore, DescribeTiering};
-use chronik_types::PartitionIndex;
+use chronik_types::{PartitionIndex, SortedSet};
 
 use crate::Tiering;
 
@@ -18,7 +17,7 @@ pub(crate) fn add_handlers(service: &Arc<Tiering>, handlers: &mut Handlers) {
         let mut replicas = Vec::new();
         for (topic, indexes) in partitions {
             let find = |index| tiering.replicas.led_partition(&image, &topic, PartitionIndex(index)).ok();
-            replicas.extend(BTreeSet::from_iter(indexes).into_iter().filter_map(find));
+            replicas.extend(SortedSet::from_iter(indexes).into_iter().filter_map(find));
         }
         Ok(tiering.describe(&replicas))
     });

@@ -4,7 +4,6 @@
 //! always sees its own records, in the order in which every other broker sees them. A partition with many records has a
 //! snapshot in the first log directory, so that a start replays only what follows it.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -25,7 +24,7 @@ use chronik_runtime::wait::{unless, until};
 use chronik_tier::{
     Catalog, Followed, METADATA_TOPIC, PartitionId, Position, Record, SegmentState, Snapshot, Update,
 };
-use chronik_types::{ErrorCode, Offset, PartitionIndex, TopicId};
+use chronik_types::{ErrorCode, Offset, PartitionIndex, SortedMap, SortedSet, TopicId};
 use futures_util::future::{join, join_all};
 
 use super::{Failure, Tiering};
@@ -50,7 +49,7 @@ pub(super) struct Shared {
     /// Whether a position has changed that the reader has to be told.
     must_restart: bool,
     /// The partitions whose segments have changed since the cleanup last looked.
-    pub(super) changed: BTreeSet<(TopicId, PartitionIndex)>,
+    pub(super) changed: SortedSet<(TopicId, PartitionIndex)>,
 }
 
 #[derive(Default)]
@@ -181,7 +180,7 @@ impl Tiering {
         self.catalogs.lock().must_restart = false;
         let indexes = (0..self.catalogs.lock().progress.len()).map(|at| PartitionIndex(at as i32));
         let next = |at| Some((at, self.remote.followed(at, |followed| followed.next)?));
-        let from: BTreeMap<_, _> = indexes.filter_map(next).collect();
+        let from: SortedMap<_, _> = indexes.filter_map(next).collect();
         // A catalog that is read again may lack segments, and no record says so.
         for partition in self.replicas.partitions.all() {
             self.remote.touch(partition.topic_id, partition.name.partition);
@@ -268,7 +267,7 @@ impl Tiering {
             decoded.ok().flatten()
         };
         let records: Vec<Record> = values.filter_map(decode).collect();
-        let keys: BTreeSet<_> =
+        let keys: SortedSet<_> =
             records.iter().map(|one| (one.partition().topic_id, one.partition().index)).collect();
         let is_current = progress.goal.is_some_and(|goal| fetched.next >= goal);
         self.remote.update(at, |followed| {

@@ -4,7 +4,6 @@
 //! partitions have no leader or replica left. It never lists the bucket, and deletes only what the catalog names.
 //! Deletion is idempotent, so two brokers may overlap.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +13,7 @@ use chronik_broker_core::supervisor::{Context, Problem};
 use chronik_metadata::cluster::{ClusterState, ConfigResource};
 use chronik_metadata::image::MetadataImage;
 use chronik_tier::{METADATA_TOPIC, PartitionId, RemoteSegment, SegmentId, SegmentState, TopicMetrics};
-use chronik_types::{NodeId, Offset, PartitionIndex, TopicId};
+use chronik_types::{NodeId, Offset, PartitionIndex, SortedMap, SortedSet, TopicId};
 use futures_util::{StreamExt, stream};
 
 use super::catalogs::RECORDS_MAX;
@@ -28,21 +27,21 @@ const FAILURES_MAX: usize = 16;
 #[derive(Default)]
 struct Cleanup {
     /// The loaded catalogs, each with whether this broker is responsible for it.
-    catalogs: BTreeMap<PartitionIndex, bool>,
+    catalogs: SortedMap<PartitionIndex, bool>,
     /// The topics in them, each with whether its segments were wanted at `checked`.
-    topics: BTreeMap<TopicId, bool>,
+    topics: SortedMap<TopicId, bool>,
     checked: Offset,
     /// The partitions that may have something to delete.
-    pending: BTreeSet<Key>,
+    pending: SortedSet<Key>,
     /// The segments whose deletion has begun, each with the elapsed time at which that was noticed.
-    noticed: BTreeMap<SegmentId, Duration>,
+    noticed: SortedMap<SegmentId, Duration>,
     /// Those of them that could not be deleted, each with the elapsed time of the next attempt.
-    postponed: BTreeMap<SegmentId, Duration>,
+    postponed: SortedMap<SegmentId, Duration>,
     /// The partitions in which a deletion has failed, each with the elapsed time of the next attempt. Their segments
     /// come last in a round, so that they use up its failures only when the others are done.
-    failing: BTreeMap<Key, Duration>,
+    failing: SortedMap<Key, Duration>,
     /// The metrics in which those segments count.
-    lagging: BTreeMap<Arc<str>, Arc<TopicMetrics>>,
+    lagging: SortedMap<Arc<str>, Arc<TopicMetrics>>,
 }
 
 pub(super) async fn run(tiering: Arc<Tiering>, context: Context) -> Result<Infallible, Problem> {
@@ -136,7 +135,7 @@ impl Cleanup {
         let deletions: Vec<_> = deletions.collect();
         let mut deletions =
             stream::iter(deletions).buffer_unordered(tiering.setting(|tier| tier.deletions_max) as usize);
-        let mut deleted = BTreeMap::<PartitionId, Vec<_>>::new();
+        let mut deleted = SortedMap::<PartitionId, Vec<_>>::new();
         let mut failures = 0;
         // One object that cannot be deleted must not keep the others, and a store that is down is not asked for all.
         while failures < FAILURES_MAX
@@ -202,7 +201,7 @@ impl Cleanup {
         let mut due = Vec::new();
         self.postponed.retain(|_, until| *until > now);
         let mut retries = Vec::new();
-        let mut lags = BTreeMap::<Arc<str>, (i64, i64)>::new();
+        let mut lags = SortedMap::<Arc<str>, (i64, i64)>::new();
         self.pending.retain(|&(topic_id, index)| {
             let is_wanted = tiering.is_wanted(&image, topic_id);
             let resumes = self.failing.get(&(topic_id, index)).copied();

@@ -4,7 +4,6 @@
 //! dropped when it stops leading. Nothing depends on that for safety: a deposed leader's records are valid too, since
 //! only committed offsets are uploaded and segments are looked up by leader epoch.
 
-use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +15,7 @@ use chronik_replica::partition::Partition;
 use chronik_tier::{
     Lineage, PartitionId, Record, RemoteSegment, SegmentId, SegmentState, Segments, TopicMetrics,
 };
-use chronik_types::{LeaderEpoch, Millis, Offset};
+use chronik_types::{LeaderEpoch, Millis, Offset, SortedMap};
 use futures_util::future::{Either, select};
 
 use super::catalogs::RECORDS_MAX;
@@ -44,7 +43,7 @@ pub(super) struct Memory {
     /// the first look.
     pub(super) active: Option<(Option<Offset>, Millis)>,
     /// The uploads that were begun and not finished, each with the elapsed time at which it was noticed.
-    pub(super) unfinished: BTreeMap<SegmentId, Duration>,
+    pub(super) unfinished: SortedMap<SegmentId, Duration>,
     /// Segments that end at or below this offset are not merged.
     pub(super) merged_from: Offset,
     /// The offset below which the remote part is compacted, and the segments that hold that part.
@@ -57,7 +56,7 @@ impl Memory {
             since,
             metrics,
             active: None,
-            unfinished: BTreeMap::new(),
+            unfinished: SortedMap::new(),
             merged_from: Offset::ZERO,
             clean: Default::default(),
         }

@@ -6,7 +6,6 @@
 //! A failed upload counts as an outage only if a probe fails too; otherwise it affects only its partition. During an
 //! outage no upload starts, so `__remote_log_metadata` does not grow, and only [`run`] probes the store.
 
-use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,6 +15,7 @@ use chronik_broker_core::supervisor::{Context, Problem};
 use chronik_runtime::wait::unless;
 use chronik_tier::Record;
 use chronik_tier::bucket::{self, OWN_FOLDER, StoreId, identity_object};
+use chronik_types::SortedSet;
 use uuid::Uuid;
 
 use super::job::Job;
@@ -37,7 +37,7 @@ pub(super) struct Health {
     /// Whether an upload has failed since the last probe.
     is_suspect: bool,
     /// The replicas that get a job once it is usable.
-    waiting: BTreeSet<Key>,
+    waiting: SortedSet<Key>,
 }
 
 /// Examines the store until it is usable, and again after each failure, or if the catalog names another identity.
@@ -214,7 +214,7 @@ impl Tiering {
         let image = self.cluster.image();
         let running =
             image.state.brokers().filter(|broker| !broker.fenced && is_chronik(&image.state, broker.id));
-        let running: BTreeSet<_> = running.map(|broker| broker.id).collect();
+        let running: SortedSet<_> = running.map(|broker| broker.id).collect();
         let sharing = running.intersection(&probes).count();
         if 2 * sharing > running.len() {
             return Ok(());

@@ -7,7 +7,6 @@
 //!
 //! A schedule may lose no record at all, so each of its replicas must have recalled the log.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use chronik_broker_core::cluster::Cluster;
@@ -19,7 +18,9 @@ use chronik_client::route::Routed;
 use chronik_config::TopicConfig;
 use chronik_metadata::cluster::{CommandError, Topic, has_tier_feature};
 use chronik_metadata::image::MetadataImage;
-use chronik_types::{ErrorCode, LeaderEpoch, Name, NodeId, Offset, PartitionIndex, TopicId};
+use chronik_types::{
+    ErrorCode, LeaderEpoch, Name, NodeId, Offset, PartitionIndex, SortedMap, SortedSet, TopicId,
+};
 use chronik_wire::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use chronik_wire::messages::{DescribeLogDirsRequest, RequestMessage};
 use futures_util::future::BoxFuture;
@@ -28,7 +29,7 @@ const PURPOSE: Purpose = Purpose::TopicRequests("tiering-off");
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Some partitions of the topic for each broker.
-type ByBroker = BTreeMap<NodeId, Vec<PartitionIndex>>;
+type ByBroker = SortedMap<NodeId, Vec<PartitionIndex>>;
 
 /// Where the files of a replica begin.
 #[derive(Clone, Copy)]
@@ -133,7 +134,7 @@ impl Survey<'_> {
             let tier =
                 if has_store(image, broker) { self.ask(broker, call).await?.result.ok() } else { None };
             let described = tier.iter().flat_map(|tier| &tier.replicas);
-            let recalled: BTreeSet<_> =
+            let recalled: SortedSet<_> =
                 described.filter(|one| one.is_recalled).map(|one| one.partition_index).collect();
             if let Some(index) = partitions.iter().find(|index| !recalled.contains(index)) {
                 return Err(format!("broker {broker} has not recalled partition {index}"));
@@ -144,7 +145,7 @@ impl Survey<'_> {
 
     /// Returns an error if a replica lacks a record that another has, and that local retention would have kept.
     async fn compare(&self, replicas: ByBroker) -> Result<(), String> {
-        let mut starts = BTreeMap::<PartitionIndex, Vec<LocalStart>>::new();
+        let mut starts = SortedMap::<PartitionIndex, Vec<LocalStart>>::new();
         for (broker, partitions) in replicas {
             for (index, offset) in self.offsets(broker, &partitions, EARLIEST_LOCAL).await? {
                 starts.entry(index).or_default().push(LocalStart { offset, broker });
@@ -201,7 +202,7 @@ impl Survey<'_> {
         broker: NodeId,
         partitions: &[PartitionIndex],
         timestamp: i64,
-    ) -> Result<BTreeMap<PartitionIndex, Offset>, String> {
+    ) -> Result<SortedMap<PartitionIndex, Offset>, String> {
         let routed = |&index| Routed {
             topic: self.name.clone(),
             topic_id: TopicId::default(),

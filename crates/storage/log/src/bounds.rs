@@ -12,12 +12,11 @@
 //! The file also records whether a crash can have lost acknowledged records ([`LogBounds::lossless_epoch`]), and which
 //! journal files must exist.
 
-use std::collections::BTreeSet;
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use chronik_types::{BrokerEpoch, LeaderEpoch, Offset, PartitionIndex, PartitionMap, TopicId};
+use chronik_types::{BrokerEpoch, LeaderEpoch, Offset, PartitionIndex, PartitionMap, SortedSet, TopicId};
 use parking_lot::Mutex;
 use uuid::Uuid;
 
@@ -112,7 +111,7 @@ struct Slots {
     by_key: PartitionMap<Key, u32>,
     free: Vec<usize>,
     /// The pages with slots that have changed in memory only.
-    unwritten: BTreeSet<usize>,
+    unwritten: SortedSet<usize>,
     /// The number of writes so far, and how many of them are durable.
     writes: u64,
     synced: u64,

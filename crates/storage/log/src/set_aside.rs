@@ -2,10 +2,10 @@
 //!
 //! Their folders are noted when a start lists them, and when they are made, so measuring visits no other folder.
 
-use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use chronik_types::SortedSet;
 use parking_lot::Mutex;
 
 use crate::dir_name::{DirKind, DirName};
@@ -13,7 +13,7 @@ use crate::disk::Disk;
 
 /// The folders of a node that are stray logs, or have had truncated records.
 #[derive(Debug, Default)]
-pub struct SetAside(Mutex<BTreeSet<PathBuf>>);
+pub struct SetAside(Mutex<SortedSet<PathBuf>>);
 
 /// How much is set aside.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

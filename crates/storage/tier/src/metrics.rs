@@ -1,9 +1,9 @@
 //! The metrics of tiered storage. Only a broker that has an object store shows them.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_runtime::metrics::{Counter, Family, Gauge, Page, write_all};
+use chronik_types::SortedMap;
 use parking_lot::Mutex;
 
 use crate::bucket::Counters;
@@ -14,7 +14,7 @@ chronik_runtime::metrics! {
     #[derive(Default)]
     pub struct TierMetrics {
         store: Counters;
-        topics: Mutex<BTreeMap<Arc<str>, Arc<TopicMetrics>>>;
+        topics: Mutex<SortedMap<Arc<str>, Arc<TopicMetrics>>>;
         pub reads: ReadMetrics;
         pub catalogs_behind: Gauge = "chronik_tier_catalogs_behind",
             "Partitions of __remote_log_metadata that cannot be read";

@@ -4,13 +4,12 @@
 //! committed when the broker began to follow it. From then on it lags by one fetch, or by more while that partition has
 //! no leader.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_runtime::wait::{Changes, Wait};
-use chronik_types::{Offset, PartitionIndex, TopicId};
+use chronik_types::{Offset, PartitionIndex, SortedMap, SortedSet, TopicId};
 use parking_lot::{Mutex, RwLock};
 
 use crate::bucket::{Bucket, StoreId};
@@ -25,7 +24,7 @@ pub struct Remote {
     pub metrics: TierMetrics,
     /// May be taken under a partition's lock. No lock is taken under it.
     state: RwLock<State>,
-    touched: Mutex<BTreeSet<(TopicId, PartitionIndex)>>,
+    touched: Mutex<SortedSet<(TopicId, PartitionIndex)>>,
     changes: Changes,
 }
 
@@ -44,7 +43,7 @@ struct State {
     /// By partition of the metadata topic.
     followed: Vec<Followed>,
     /// The topics whose finished segments may be about to be deleted, each with the elapsed time until which they may.
-    distrusted: BTreeMap<TopicId, Duration>,
+    distrusted: SortedMap<TopicId, Duration>,
     /// The cluster's identity, if the store had it when it last answered.
     confirmed: Option<StoreId>,
 }
@@ -153,7 +152,7 @@ impl Remote {
     }
 
     /// Returns the partitions that were touched since the last call.
-    pub fn take_touched(&self) -> BTreeSet<(TopicId, PartitionIndex)> {
+    pub fn take_touched(&self) -> SortedSet<(TopicId, PartitionIndex)> {
         std::mem::take(&mut self.touched.lock())
     }
 

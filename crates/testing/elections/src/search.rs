@@ -3,8 +3,7 @@
 //! States are visited in order of the faults that they need, and breadth first among equals. So the count of faults is
 //! no part of a state, each state is visited once, and the first trace to a violation has the fewest faults.
 
-use std::collections::BTreeMap;
-
+use chronik_types::SortedMap;
 use foldhash::fast::FixedState;
 use indexmap::IndexMap;
 
@@ -24,14 +23,14 @@ pub struct Bounds<'a> {
 pub struct Outcome {
     pub states: usize,
     /// The first trace to each kind of violation.
-    pub violations: BTreeMap<Violation, Vec<Step>>,
+    pub violations: SortedMap<Violation, Vec<Step>>,
 }
 
 struct Search<'a> {
     model: &'a mut Model,
     /// Each state, with the index of the state and the step that first led to it.
     seen: IndexMap<State, Option<(u32, Step)>, FixedState>,
-    violations: BTreeMap<Violation, Vec<Step>>,
+    violations: SortedMap<Violation, Vec<Step>>,
     steps: Vec<Step>,
 }
 
@@ -42,7 +41,7 @@ pub fn run(
     wanted: Option<Violation>,
 ) -> Outcome {
     let seen = IndexMap::from_iter([(model.initial, None)]);
-    let mut search = Search { model, seen, violations: BTreeMap::new(), steps: Vec::new() };
+    let mut search = Search { model, seen, violations: SortedMap::new(), steps: Vec::new() };
     let mut next = 0;
     for used in 0..=faults {
         let first = next;

@@ -4,9 +4,9 @@
 //! After each action the cluster comes to rest, so no result depends on a race. The traces are chosen among many random
 //! walks, each for the most kinds of step that those before it lack.
 
-use std::collections::BTreeSet;
 use std::hash::BuildHasher;
 
+use chronik_types::SortedSet;
 use foldhash::quality::FixedState;
 use serde_json::{Value, json};
 
@@ -17,7 +17,7 @@ const WALKS: usize = 60;
 const ACTIONS: usize = 9;
 
 /// A trace in JSON, and the kinds of step that it has.
-type Trace = (Value, BTreeSet<String>);
+type Trace = (Value, SortedSet<String>);
 
 /// Returns `count` traces of the scenarios that have no Kafka broker.
 pub fn choose(scenarios: &[Scenario], count: usize) -> Vec<Value> {
@@ -29,7 +29,7 @@ pub fn choose(scenarios: &[Scenario], count: usize) -> Vec<Value> {
             traces.push(walk(&mut models, traces.len()));
         }
     }
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     let next = || {
         let (trace, kinds) = traces.iter().max_by_key(|(_, kinds)| kinds.difference(&seen).count())?;
         seen.extend(kinds.iter().cloned());
@@ -43,7 +43,7 @@ fn walk(models: &mut [Model; 2], seed: usize) -> Trace {
     let Scenario { has_elr, is_unclean, min_isr, factor, .. } = models[1].scenario;
     let mut states = [State { is_kafka: true, ..models[0].initial }, models[1].initial];
     let mut steps = Vec::new();
-    let mut kinds = BTreeSet::new();
+    let mut kinds = SortedSet::new();
     for turn in 0..ACTIONS {
         let mut possible = actions(&models[0], &states[0]);
         possible.retain(|step| actions(&models[1], &states[1]).contains(step));

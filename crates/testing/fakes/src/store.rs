@@ -3,14 +3,14 @@
 //!
 //! A request is counted when its future is first polled, and completes in that poll unless it is held.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use chronik_runtime::store::{Object, Pending, Store, StoreError, Upload};
 use chronik_runtime::wait::Wait;
-use chronik_types::Millis;
+use chronik_types::{Millis, SortedMap};
 use parking_lot::Mutex;
 
 /// How many reads [`MemoryStore::take_gets`] remembers.
@@ -53,7 +53,7 @@ struct Rule {
 
 #[derive(Default)]
 struct State {
-    objects: BTreeMap<String, (Bytes, Millis)>,
+    objects: SortedMap<String, (Bytes, Millis)>,
     now_ms: i64,
     counts: Counts,
     gets: VecDeque<(String, Option<Range<u64>>)>,

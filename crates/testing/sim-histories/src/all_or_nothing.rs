@@ -4,7 +4,7 @@
 //! An acknowledged commit is binding; if the response was lost, either outcome is allowed. No record is read from a
 //! transaction whose commit was not requested, and no consumer reads past an open transaction.
 
-use std::collections::{BTreeMap, BTreeSet};
+use chronik_types::{SortedMap, SortedSet};
 
 use crate::Violation;
 
@@ -33,13 +33,13 @@ enum Outcome {
 #[derive(Debug, Default)]
 pub struct Ledger {
     /// Each transaction's record count and outcome.
-    known: BTreeMap<Id, (u64, Outcome)>,
+    known: SortedMap<Id, (u64, Outcome)>,
     /// Partition and offset of the batches of transactions whose commit was not requested.
-    batches: BTreeMap<Id, Vec<(i32, i64)>>,
+    batches: SortedMap<Id, Vec<(i32, i64)>>,
     /// The next offset of each partition's reader.
-    readers: BTreeMap<i32, i64>,
+    readers: SortedMap<i32, i64>,
     /// Transactions that a consumer had already passed when their commit was requested, so they must have timed out.
-    passed: BTreeSet<Id>,
+    passed: SortedSet<Id>,
 }
 
 impl Ledger {
@@ -100,10 +100,10 @@ impl Ledger {
 
     /// Checks the final contents of the partitions, given as record numbers by transaction, against the recorded
     /// outcomes.
-    pub fn judge(&self, read: &BTreeMap<Id, Vec<u64>>) -> Result<(), Violation> {
+    pub fn judge(&self, read: &SortedMap<Id, Vec<u64>>) -> Result<(), Violation> {
         for (id, (records, fate)) in &self.known {
             let found = read.get(id).map_or(&[][..], Vec::as_slice);
-            let distinct: BTreeSet<u64> = found.iter().copied().collect();
+            let distinct: SortedSet<u64> = found.iter().copied().collect();
             let is_whole = distinct.len() == found.len() && distinct.iter().copied().eq(0..*records);
             let is_right = match fate {
                 Outcome::NotCommitted => found.is_empty(),

@@ -7,7 +7,7 @@
 //! A member's offset fetch must reflect all commits of earlier generations and of its own earlier incarnations. As in
 //! Kafka, a deposed coordinator may omit later commits, but then the member can no longer commit through it.
 
-use std::collections::BTreeMap;
+use chronik_types::SortedMap;
 
 use crate::Violation;
 
@@ -17,8 +17,8 @@ pub type Term = (i32, u64);
 /// The requested and acknowledged commits, by partition.
 #[derive(Debug, Default)]
 pub struct Commits {
-    acked: BTreeMap<i32, BTreeMap<Term, i64>>,
-    asked: BTreeMap<i32, i64>,
+    acked: SortedMap<i32, SortedMap<Term, i64>>,
+    asked: SortedMap<i32, i64>,
     count: u64,
 }
 

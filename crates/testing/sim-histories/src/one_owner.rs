@@ -5,8 +5,9 @@
 //! The second rule is only checked within one coordinator: a deposed coordinator may still answer heartbeats from
 //! memory, as in Kafka, and that does not bind its successor.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
+
+use chronik_types::SortedMap;
 
 use crate::Violation;
 
@@ -51,10 +52,10 @@ struct Hold {
 #[derive(Debug, Default)]
 pub struct Owners {
     /// The owner for each generation and partition.
-    owners: BTreeMap<(i32, i32), String>,
-    held: BTreeMap<i32, Hold>,
+    owners: SortedMap<(i32, i32), String>,
+    held: SortedMap<i32, Hold>,
     /// When each owner sent its last answered heartbeat, and to which coordinator.
-    heard: BTreeMap<String, (Duration, String)>,
+    heard: SortedMap<String, (Duration, String)>,
 }
 
 impl Owners {

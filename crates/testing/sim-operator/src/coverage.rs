@@ -1,10 +1,10 @@
 //! What the runs have done, and what they have yet to do: each dynamic key changed at each of its levels, each API
 //! called, and each pair of features at work on one topic in one round.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use chronik_admin::text::joined;
+use chronik_types::{SortedMap, SortedSet};
 use chronik_wire::ApiKey;
 use chronik_wire::api::APIS;
 
@@ -91,9 +91,9 @@ pub struct Coverage {
     pub(crate) scheduled: u64,
     /// The commits of tables whose rows were judged.
     pub(crate) commits: u64,
-    pub(crate) verdicts: BTreeMap<Verdict, u64>,
+    pub(crate) verdicts: SortedMap<Verdict, u64>,
     /// The records that each kind of excuse has concerned, and those that none has.
-    pub(crate) excused: BTreeMap<Excuse, u64>,
+    pub(crate) excused: SortedMap<Excuse, u64>,
     pub(crate) unexcused: u64,
     /// The records of copies that were compared with their sources.
     pub(crate) copied: u64,
@@ -102,11 +102,11 @@ pub struct Coverage {
     pub(crate) failbacks: u64,
     pub(crate) balanced: Balanced,
     /// The accepted changes, by level and key.
-    pub(crate) keys: BTreeSet<(&'static str, &'static str)>,
-    pub(crate) apis: BTreeSet<i16>,
-    pub(crate) pairs: BTreeSet<(Feature, Feature)>,
+    pub(crate) keys: SortedSet<(&'static str, &'static str)>,
+    pub(crate) apis: SortedSet<i16>,
+    pub(crate) pairs: SortedSet<(Feature, Feature)>,
     /// As in the ledger.
-    pub(crate) by_libraries: BTreeMap<String, u64>,
+    pub(crate) by_libraries: SortedMap<String, u64>,
 }
 
 impl Coverage {

@@ -3,9 +3,8 @@
 //! An excuse names single records, or those of one topic or group up to the end of the round in which it is given. The
 //! history of a run has each excuse with the word that allows it.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use chronik_metadata::cluster::{REMOTE_LOG_METADATA_TOPIC, TABLES_TOPIC};
+use chronik_types::{SortedMap, SortedSet};
 
 use crate::ledger::Sent;
 
@@ -72,9 +71,9 @@ pub(crate) enum Excuse {
 pub(crate) struct Excuses {
     /// The current round.
     pub(crate) round: u32,
-    last: BTreeMap<(Excuse, String), u32>,
+    last: SortedMap<(Excuse, String), u32>,
     /// The offset below which a partition's records may be gone.
-    floors: BTreeMap<(String, i32), i64>,
+    floors: SortedMap<(String, i32), i64>,
     /// The lines for the history, about the excuses that are new.
     pub(crate) notes: Vec<String>,
 }
@@ -110,7 +109,7 @@ impl Excuses {
     }
 
     /// Returns every kind of excuse that was given for a record, its topic or table, or one of these groups.
-    pub(crate) fn kinds_for(&self, record: &Sent, groups: &[String]) -> BTreeSet<Excuse> {
+    pub(crate) fn kinds_for(&self, record: &Sent, groups: &[String]) -> SortedSet<Excuse> {
         let concerns = |subject: &String| {
             subject == ALL || subject.split(' ').next() == Some(&*record.topic) || groups.contains(subject)
         };

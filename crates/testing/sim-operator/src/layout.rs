@@ -1,11 +1,10 @@
 //! The cluster that a script begins with: its nodes and their file. The script's first line describes it, such as
 //! `cluster voter+broker voter+broker voter broker dynamic min.insync.replicas=2`.
 
-use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use anyhow::{Error, Result, bail, ensure};
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedMap};
 
 use crate::dice::Dice;
 
@@ -74,11 +73,11 @@ pub struct Roles {
 /// A cluster to be built.
 #[derive(Clone, Debug)]
 pub struct Layout {
-    pub nodes: BTreeMap<NodeId, Roles>,
+    pub nodes: SortedMap<NodeId, Roles>,
     /// Whether the voters are in the metadata log (KIP-853), and not in the file.
     pub is_dynamic: bool,
     /// The lines that the files of all nodes have.
-    pub file: BTreeMap<String, String>,
+    pub file: SortedMap<String, String>,
 }
 
 impl Layout {
@@ -108,7 +107,7 @@ impl Layout {
 }
 
 /// Returns a node's copy of the lines that all files have. The nodes take the racks in `broker.rack=a,b,c` in turn.
-pub fn file_of(node: NodeId, common: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+pub fn file_of(node: NodeId, common: &SortedMap<String, String>) -> SortedMap<String, String> {
     let mut file = common.clone();
     if let Some(racks) = file.get_mut("broker.rack") {
         *racks = racks.split(',').cycle().nth(node.0 as usize - 1).unwrap_or_default().into();
@@ -123,7 +122,7 @@ impl FromStr for Layout {
         let mut words = line.split_whitespace();
         ensure!(words.next() == Some("cluster"), "a script begins with `cluster` and the nodes' roles");
         let file = COMMON.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect();
-        let mut layout = Layout { nodes: BTreeMap::new(), is_dynamic: false, file };
+        let mut layout = Layout { nodes: SortedMap::new(), is_dynamic: false, file };
         for word in words {
             if let Some((key, value)) = word.split_once('=') {
                 layout.file.insert(key.to_owned(), value.to_owned());

@@ -1,11 +1,10 @@
 //! What the clients have sent, and what they were told. The checks compare the cluster with this.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_types::{ErrorCode, TopicId};
+use chronik_types::{ErrorCode, SortedMap, SortedSet, TopicId};
 use parking_lot::Mutex;
 
 use crate::excuses::Excuse;
@@ -30,18 +29,18 @@ pub(crate) struct Ledger {
     pub(crate) transactions: Vec<Ending>,
     pub(crate) clients: Vec<Status>,
     /// By group.
-    pub(crate) queues: BTreeMap<String, Queue>,
+    pub(crate) queues: SortedMap<String, Queue>,
     pub(crate) tables: Seen,
     /// The schema id that producers use, by subject.
-    pub(crate) schema_ids: BTreeMap<String, i32>,
+    pub(crate) schema_ids: SortedMap<String, i32>,
     /// The acknowledged commits that were gone later in this round: the client's index, and a description.
     pub(crate) lost_commits: Vec<(usize, String)>,
     /// The features that were seen at work on each topic in this round.
-    pub(crate) features: BTreeMap<String, BTreeSet<Feature>>,
+    pub(crate) features: SortedMap<String, SortedSet<Feature>>,
     /// How often the operator has deleted a quota.
     pub(crate) deleted_quotas: u32,
     /// How many records each kind of client with a real library has had acknowledged, or has read.
-    pub(crate) by_libraries: BTreeMap<String, u64>,
+    pub(crate) by_libraries: SortedMap<String, u64>,
 }
 
 /// A record that was sent.
@@ -63,7 +62,7 @@ pub(crate) struct Sent {
     /// Whether it is known to have been in one request only.
     pub(crate) is_sent_once: bool,
     /// The excuses that name it.
-    pub(crate) excuses: BTreeSet<Excuse>,
+    pub(crate) excuses: SortedSet<Excuse>,
     /// Whether the summary has it.
     pub(crate) is_counted: bool,
 }
@@ -82,7 +81,7 @@ pub(crate) struct Scheduled {
     /// Whether a command has cancelled it, or made it due.
     pub(crate) is_withdrawn: bool,
     /// Where it was found, each place with the time of the first look.
-    pub(crate) arrivals: BTreeMap<Place, i64>,
+    pub(crate) arrivals: SortedMap<Place, i64>,
 }
 
 impl Scheduled {
@@ -126,13 +125,13 @@ pub(crate) enum Ending {
 /// What the members of a share group have got.
 #[derive(Default)]
 pub(crate) struct Queue {
-    pub(crate) delivered: BTreeSet<usize>,
+    pub(crate) delivered: SortedSet<usize>,
     /// The records whose acceptance was acknowledged.
-    pub(crate) accepted: BTreeSet<Place>,
+    pub(crate) accepted: SortedSet<Place>,
     /// The partitions and offsets whose rejection was acknowledged in this round.
-    pub(crate) rejected: BTreeSet<(i32, i64)>,
+    pub(crate) rejected: SortedSet<(i32, i64)>,
     /// How many deliveries may have been lost with a response, by round.
-    pub(crate) lost_fetches: BTreeMap<u32, usize>,
+    pub(crate) lost_fetches: SortedMap<u32, usize>,
     /// In the order of their arrival.
     pub(crate) deliveries: Vec<Delivery>,
 }

@@ -1,7 +1,6 @@
 //! A run: builds the cluster, carries out a script, and reports the first violation.
 
 use std::any::Any;
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -10,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow};
 use chronik_admin::{Client, Topic};
 use chronik_runtime::tasks::Tasks;
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedMap, SortedSet};
 
 use crate::coverage::Coverage;
 use crate::draw::Draw;
@@ -71,10 +70,10 @@ pub(crate) struct Operator {
     /// The name of its site.
     pub(crate) name: String,
     /// The other clusters, by name. Only the one with the applications has any.
-    pub(crate) standbys: BTreeMap<String, Standby>,
+    pub(crate) standbys: SortedMap<String, Standby>,
     pub(crate) site: Box<dyn Site>,
     pub(crate) layout: Layout,
-    pub(crate) terminals: BTreeMap<User, Terminal>,
+    pub(crate) terminals: SortedMap<User, Terminal>,
     pub(crate) commands: clap::Command,
     /// The super user's connections.
     pub(crate) client: Client,
@@ -90,13 +89,13 @@ pub(crate) struct Operator {
     /// The cluster's topics, as of the last step.
     pub(crate) topics: Vec<Topic>,
     /// The nodes that the operator has stopped.
-    pub(crate) stopped: BTreeSet<NodeId>,
+    pub(crate) stopped: SortedSet<NodeId>,
     /// The ids of the directories that each node has lost with only copies in them.
-    pub(crate) lost_dirs: BTreeMap<NodeId, Vec<String>>,
+    pub(crate) lost_dirs: SortedMap<NodeId, Vec<String>>,
     /// The topics whose syncs were ever relaxed.
-    pub(crate) relaxed: BTreeSet<String>,
+    pub(crate) relaxed: SortedSet<String>,
     /// The file of each registered schema, by id.
-    pub(crate) schemas: BTreeMap<i64, String>,
+    pub(crate) schemas: SortedMap<i64, String>,
 }
 
 /// What the next check must know, besides the settings and the excuses.
@@ -105,21 +104,21 @@ pub(crate) struct Round {
     /// The steps that undo changes other than settings.
     pub(crate) undo: Vec<String>,
     /// The lines that were added to each node's file.
-    pub(crate) files: BTreeMap<NodeId, BTreeMap<String, String>>,
+    pub(crate) files: SortedMap<NodeId, SortedMap<String, String>>,
     pub(crate) has_faults: bool,
     /// Whether a node was stopped, or had a fault after which it may be fenced.
     pub(crate) has_outage: bool,
     /// Whether a fault may have discarded writes that were not synced.
     pub(crate) loses_unsynced: bool,
-    pub(crate) faulty_disks: BTreeSet<NodeId>,
+    pub(crate) faulty_disks: SortedSet<NodeId>,
     /// Whether ACLs or quotas may keep [`User::App`] from working.
     pub(crate) restricts_app: bool,
     /// Whether a broker or a disk was given up, so that a partition may need an unclean election.
     pub(crate) gives_up_replicas: bool,
     /// The topics whose tiering may have been switched off.
-    pub(crate) untiered: BTreeSet<String>,
+    pub(crate) untiered: SortedSet<String>,
     /// From when a topic may not have been a schedule.
-    pub(crate) unscheduled_ms: BTreeMap<String, i64>,
+    pub(crate) unscheduled_ms: SortedMap<String, i64>,
 }
 
 /// A violation that stays one, whatever a second look would find.
@@ -192,11 +191,11 @@ impl Operator {
             apis: apis.clone(),
         };
         let terminals =
-            BTreeMap::from([User::Admin, User::App, User::Alice].map(|user| (user, terminal(user))));
+            SortedMap::from([User::Admin, User::App, User::Alice].map(|user| (user, terminal(user))));
         let admin = &terminals[&User::Admin];
         Operator {
             name: name.to_owned(),
-            standbys: BTreeMap::new(),
+            standbys: SortedMap::new(),
             table_reader: Tasks::new(admin.platform.env()),
             client: admin.client(),
             wire: Wire::new(admin),
@@ -209,9 +208,9 @@ impl Operator {
             excuses: Excuses::default(),
             round: Round::default(),
             topics: Vec::new(),
-            lost_dirs: BTreeMap::new(),
-            relaxed: BTreeSet::new(),
-            schemas: BTreeMap::new(),
+            lost_dirs: SortedMap::new(),
+            relaxed: SortedSet::new(),
+            schemas: SortedMap::new(),
             site,
             layout,
             terminals,

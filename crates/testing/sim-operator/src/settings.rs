@@ -3,10 +3,8 @@
 //! A change without an answer may have taken effect, and brokers learn of one at different times. So the model never
 //! asks which value is in force, only which values are possible.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use chronik_admin::Changes;
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedMap, SortedSet};
 
 pub(crate) const TARGET: &str = "chronik.schedule.target";
 pub(crate) const TIERING: &str = "remote.storage.enable";
@@ -22,7 +20,7 @@ pub(crate) enum Level {
     Subscription,
 }
 
-pub(crate) type Overrides = BTreeMap<Level, BTreeMap<String, String>>;
+pub(crate) type Overrides = SortedMap<Level, SortedMap<String, String>>;
 
 impl Level {
     pub(crate) fn word(&self) -> &'static str {
@@ -66,9 +64,9 @@ pub(crate) struct Settings {
     /// What the last check found.
     pub(crate) checked: Overrides,
     /// What was asked for since.
-    pub(crate) asked: BTreeMap<Level, BTreeSet<(String, Option<String>)>>,
+    pub(crate) asked: SortedMap<Level, SortedSet<(String, Option<String>)>>,
     /// The levels whose overrides may all have been removed since.
-    pub(crate) cleared: BTreeSet<Level>,
+    pub(crate) cleared: SortedSet<Level>,
 }
 
 impl Settings {
@@ -84,13 +82,13 @@ impl Settings {
 
     /// Returns the override of a key, or `default` for having none, unless it may have changed.
     pub(crate) fn constant<'a>(&'a self, level: &Level, key: &str, default: &'a str) -> Option<&'a str> {
-        let mut values: BTreeSet<&str> =
+        let mut values: SortedSet<&str> =
             self.values(level, key).iter().map(|it| it.unwrap_or(default)).collect();
         values.pop_first().filter(|_| values.is_empty())
     }
 
     /// Returns the possible overrides of a key. `None` stands for having none.
-    pub(crate) fn values(&self, level: &Level, key: &str) -> BTreeSet<Option<&str>> {
+    pub(crate) fn values(&self, level: &Level, key: &str) -> SortedSet<Option<&str>> {
         let checked = self.checked.get(level).and_then(|all| all.get(key)).map(String::as_str);
         let asked = self.asked.get(level).into_iter().flatten().filter(|(name, _)| name == key);
         let asked = asked.map(|(_, value)| value.as_deref());

@@ -1,13 +1,12 @@
 //! The cluster under test: what the operator does to its machines, and not through its protocol.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
 use chronik_admin::platform::Platform;
 use chronik_client::Address;
 use chronik_runtime::store::Store;
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedMap, SortedSet};
 
 /// The number of log directories of a broker. The first also holds the metadata log.
 pub const LOG_DIRS: usize = 2;
@@ -48,13 +47,13 @@ pub trait Site {
     /// Returns the values of the variables in a script: `$STORE` (a URL), `$LISTENER` (the one with a login, in lower
     /// case), `$PROTOCOLS` (`listener.security.protocol.map`), and for each node, here 3, `$DIR1_3`, `$DIR2_3`,
     /// `$ENDPOINTS_3` (its `listeners`) and `$CONTROLLER_3` (an address).
-    fn variables(&self) -> BTreeMap<String, String>;
+    fn variables(&self) -> SortedMap<String, String>;
 
     /// Starts a stopped node, with `extra` lines in its file. Does not wait for it to join.
     ///
     /// # Errors
     /// The file is refused, with this reason. The node stays stopped.
-    fn start(&mut self, node: NodeId, extra: &BTreeMap<String, String>) -> Result<(), String>;
+    fn start(&mut self, node: NodeId, extra: &SortedMap<String, String>) -> Result<(), String>;
 
     /// Stops or kills a node, and waits until it has ended. It stays stopped until it is started.
     fn stop(&mut self, node: NodeId, is_clean: bool);
@@ -87,7 +86,7 @@ pub trait Site {
     fn metrics(&self) -> Vec<String>;
 
     /// Returns the names of the files and folders in the log directories and in the store.
-    fn file_names(&self) -> BTreeSet<String>;
+    fn file_names(&self) -> SortedSet<String>;
 
     /// Returns the store as it truly is: it answers at once, and has no faults. Without it, no table's files are read.
     fn objects(&self) -> Option<Arc<dyn Store>> {

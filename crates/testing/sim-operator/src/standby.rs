@@ -1,8 +1,6 @@
 //! A further cluster, and what the operator has said of its mirror.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use chronik_types::TopicId;
+use chronik_types::{SortedMap, SortedSet, TopicId};
 
 use crate::operator::Operator;
 
@@ -22,7 +20,7 @@ pub(crate) struct Mirror {
     pub(crate) late: Option<String>,
     /// The topics with a short retention before a failback. Each replica has applied it by itself, so the copy may start
     /// later after any change of leader.
-    pub(crate) expired: BTreeSet<String>,
+    pub(crate) expired: SortedSet<String>,
     /// The offsets below which the copy owes no records, by the source's topic and partition.
-    pub(crate) floors: BTreeMap<(TopicId, i32), i64>,
+    pub(crate) floors: SortedMap<(TopicId, i32), i64>,
 }

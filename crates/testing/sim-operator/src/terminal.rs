@@ -1,7 +1,6 @@
 //! Runs the code of a `chronik` command as a user's terminal would: it collects the output, and interrupts a command
 //! that takes too long. It also notes which APIs are called.
 
-use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::pin::Pin;
@@ -20,6 +19,7 @@ use chronik_config::Lookup;
 use chronik_net::url::Body;
 use chronik_runtime::env::{Connecting, ConnectionError, Env, Link};
 use chronik_runtime::store::Store;
+use chronik_types::SortedSet;
 use clap::{CommandFactory, FromArgMatches, Parser};
 use parking_lot::Mutex;
 
@@ -39,7 +39,7 @@ pub(crate) fn commands() -> clap::Command {
 }
 
 /// The keys of the APIs that were called.
-pub(crate) type Apis = Arc<Mutex<BTreeSet<i16>>>;
+pub(crate) type Apis = Arc<Mutex<SortedSet<i16>>>;
 
 /// The terminal of one user.
 #[derive(Clone)]

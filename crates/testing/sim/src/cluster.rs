@@ -1,12 +1,11 @@
 //! A simulated cluster of real nodes. Invariants are checked after every step, and nodes that halt are restarted.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Result, bail};
 use chronik_sim_operator::Coverage;
-use chronik_types::NodeId;
 use chronik_types::marks::{self, Mark};
+use chronik_types::{NodeId, SortedMap, SortedSet};
 
 use crate::clients::share::Cases;
 use crate::elections::Health;
@@ -166,18 +165,18 @@ pub struct Cluster {
     /// The cluster's nodes and configuration.
     pub plan: Plan,
     /// The nodes, running or not.
-    pub nodes: BTreeMap<NodeId, SimNode>,
+    pub nodes: SortedMap<NodeId, SimNode>,
     /// The invariant checkers.
     pub invariants: Invariants,
     /// The run's statistics so far.
     pub tally: Tally,
     /// The nodes that stay down, whatever repair is due.
-    pub held: BTreeSet<NodeId>,
+    pub held: SortedSet<NodeId>,
     /// The nodes that have ended by themselves, each with its reason.
     pub ends: Vec<(NodeId, String)>,
     pub(crate) health: Health,
-    repairs: BTreeSet<(Duration, Repair)>,
-    lives: BTreeMap<Life, NodeId>,
+    repairs: SortedSet<(Duration, Repair)>,
+    lives: SortedMap<Life, NodeId>,
 }
 
 impl Cluster {
@@ -194,7 +193,7 @@ impl Cluster {
     /// # Errors
     /// The plan is invalid.
     pub fn on(world: &World, network: Network, plan: Plan) -> Result<Cluster> {
-        let mut nodes = BTreeMap::new();
+        let mut nodes = SortedMap::new();
         for of in &plan.nodes {
             nodes.insert(of.id, SimNode::new(world, &network, &plan, of)?);
         }
@@ -205,11 +204,11 @@ impl Cluster {
             nodes,
             invariants: Invariants::default(),
             tally: Tally::default(),
-            held: BTreeSet::new(),
+            held: SortedSet::new(),
             ends: Vec::new(),
             health: Health::default(),
-            repairs: BTreeSet::new(),
-            lives: BTreeMap::new(),
+            repairs: SortedSet::new(),
+            lives: SortedMap::new(),
         })
     }
 

@@ -1,11 +1,10 @@
 //! Checks the invariants about elections. Unlike the others they depend on the faults, so this keeps track of the nodes
 //! that a controller could have heard.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::Result;
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedMap, SortedSet};
 
 use crate::cluster::Cluster;
 use crate::invariants::leader_is_elected::Controller;
@@ -23,7 +22,7 @@ const DEFAULT_SESSION: Duration = Duration::from_secs(9);
 #[derive(Default)]
 pub(crate) struct Health {
     /// The nodes that run, are not frozen, have a good disk and a whole network, each since when.
-    healthy: BTreeMap<(NodeId, Life), Duration>,
+    healthy: SortedMap<(NodeId, Life), Duration>,
     controller: Option<NodeId>,
     /// Since when the same nodes have run, all healthy, with the same active controller.
     stable_since: Duration,
@@ -69,7 +68,7 @@ impl Cluster {
                 && !node.machine.has_disk_trouble(now)
         };
         let lives = self.nodes.values().filter(is_healthy).filter_map(|node| Some((node.id, node.life?)));
-        let healthy: BTreeMap<_, _> =
+        let healthy: SortedMap<_, _> =
             lives.map(|life| (life, self.health.healthy.get(&life).copied().unwrap_or(now))).collect();
         let alive = self.alive();
         let controller = alive.iter().copied().find(|id| self.leads(*id));
@@ -81,7 +80,7 @@ impl Cluster {
     }
 
     /// Returns the nodes that have been healthy for a whole session, so that a controller must have heard them.
-    fn reachable(&self) -> BTreeSet<NodeId> {
+    fn reachable(&self) -> SortedSet<NodeId> {
         let healthy = self.health.healthy.iter();
         let heard = healthy.filter(|((id, _), since)| **since + self.session(*id) <= self.world.now());
         heard.map(|((id, _), _)| *id).collect()

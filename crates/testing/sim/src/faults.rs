@@ -1,6 +1,5 @@
 //! Injects random faults into a cluster, and repairs them.
 
-use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -9,7 +8,7 @@ use anyhow::Result;
 use chronik_fakes::disk::{Failure, Fault, Operation};
 use chronik_log::disk::policy::Policy;
 use chronik_raft::Role;
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedSet};
 
 use crate::cluster::{Cluster, Repair};
 use crate::env::GOOD_DISK_US;
@@ -113,7 +112,7 @@ impl Cluster {
         let isolates = self.world.chance(50);
         hosts.push("c1".into());
         let mut cut = Vec::new();
-        let left: BTreeSet<Host> = if isolates {
+        let left: SortedSet<Host> = if isolates {
             alone.into_iter().collect()
         } else {
             hosts.iter().filter(|_| self.world.chance(50)).cloned().collect()

@@ -1,6 +1,5 @@
 //! A simulated node across restarts: its host, its disk, and how it is started, stopped and crashed.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -13,7 +12,7 @@ use chronik_log::Files;
 use chronik_log::JournalOptions;
 use chronik_metadata::cluster::InitialLevels;
 use chronik_runtime::env::Env;
-use chronik_types::{NodeId, TopicId};
+use chronik_types::{NodeId, SortedMap, TopicId};
 use chronik_wire::Listener;
 
 use crate::env::{Machine, SimEnv};
@@ -53,7 +52,7 @@ pub struct SimNode {
     /// See [`JournalOptions::busy_appends`].
     pub busy_appends: usize,
     /// The node's file. A change applies at the next start.
-    pub file: BTreeMap<String, String>,
+    pub file: SortedMap<String, String>,
     /// Judges the node's dynamic settings.
     pub validate: Validator,
     world: World,
@@ -72,7 +71,7 @@ impl NodeHandle {
     }
 
     /// Returns the leader epoch of each of the node's replicas of a topic, by partition.
-    pub fn leader_epochs(&self, topic: TopicId) -> BTreeMap<i32, i32> {
+    pub fn leader_epochs(&self, topic: TopicId) -> SortedMap<i32, i32> {
         let replicas = self.lock().as_ref().map(|node| node.replicas()).unwrap_or_default();
         let of_topic = replicas.iter().filter(|replica| replica.topic_id == topic);
         of_topic.map(|replica| (replica.name.partition.0, replica.leader_epoch.0)).collect()

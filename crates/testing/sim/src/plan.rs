@@ -1,10 +1,8 @@
 //! The layout of a simulated cluster: its nodes, their roles in the quorum, and their configuration.
 
-use std::collections::BTreeMap;
-
 use chronik_broker::storage::InitialVoters;
 use chronik_raft::{DirectoryId, Endpoints, KRaftVersionRange, ReplicaKey, Voter, VoterSet};
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedMap};
 use uuid::Uuid;
 
 use crate::client::Address;
@@ -45,7 +43,7 @@ pub struct Plan {
     /// The voters are in the log (KIP-853), not in the configuration.
     pub is_dynamic: bool,
     /// Configuration that all nodes have.
-    pub common: BTreeMap<String, String>,
+    pub common: SortedMap<String, String>,
 }
 
 /// The host of a node.
@@ -153,7 +151,7 @@ impl Plan {
     }
 
     /// A node's configuration.
-    pub fn configuration(&self, node: &NodePlan) -> BTreeMap<String, String> {
+    pub fn configuration(&self, node: &NodePlan) -> SortedMap<String, String> {
         let mut file = chronik_sim_operator::file_of(node.id, &self.common);
         let name = host(node.id);
         let mut roles = Vec::new();
@@ -207,7 +205,7 @@ impl Plan {
     }
 }
 
-fn common() -> BTreeMap<String, String> {
+fn common() -> SortedMap<String, String> {
     [
         ("cluster.id", CLUSTER_ID),
         ("controller.listener.names", "CONTROLLER"),

@@ -1,6 +1,6 @@
 //! The offsets that a group has committed, which are also where a reader of records may begin.
 
-use std::collections::BTreeMap;
+use chronik_types::SortedMap;
 
 /// A committed offset.
 #[derive(Clone)]
@@ -11,4 +11,4 @@ pub struct Committed {
 }
 
 /// Committed offsets by topic and partition.
-pub type Offsets = BTreeMap<(String, i32), Committed>;
+pub type Offsets = SortedMap<(String, i32), Committed>;

@@ -3,9 +3,7 @@
 //!
 //! It contains only what the client is authorized to see, and records which parts are hidden.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedMap, SortedSet};
 use chronik_wire::messages::DescribeClusterRequest;
 
 use super::quorum::{Member, Quorum, describe};
@@ -31,7 +29,7 @@ pub struct Broker {
 pub struct Brokers {
     pub cluster: String,
     /// The registered brokers, including fenced ones if the broker supports KIP-1073.
-    pub all: BTreeMap<NodeId, Broker>,
+    pub all: SortedMap<NodeId, Broker>,
     /// Whether the client is authorized for every cluster operation, or the broker does not say. If so, it is assumed
     /// to see all topics too.
     pub is_all_allowed: bool,
@@ -49,20 +47,20 @@ pub enum QuorumStatus {
 /// A snapshot of the cluster state, as far as the client may see it.
 pub struct Facts {
     pub cluster: String,
-    pub brokers: BTreeMap<NodeId, Broker>,
+    pub brokers: SortedMap<NodeId, Broker>,
     pub quorum: QuorumStatus,
     /// The topics that the client may describe.
     pub topics: Vec<Topic>,
     /// The log directories of each live broker, or the error from fetching them.
-    pub dirs: BTreeMap<NodeId, Result<Vec<LogDir>, Error>>,
+    pub dirs: SortedMap<NodeId, Result<Vec<LogDir>, Error>>,
     /// The replicas that each live broker cannot serve.
-    pub unserved: BTreeMap<NodeId, Unserved>,
+    pub unserved: SortedMap<NodeId, Unserved>,
     /// What else the live brokers know to be wrong with them.
     pub problems: Vec<(NodeId, BrokerProblem)>,
     /// The volumes that slow producers down.
     pub saturated: Vec<(NodeId, BrokerProblem)>,
     /// The partitions whose last stable offset has stood still for some seconds, by topic and index.
-    pub unstable: BTreeSet<(String, i32)>,
+    pub unstable: SortedSet<(String, i32)>,
     pub is_all_allowed: bool,
 }
 
@@ -126,11 +124,11 @@ impl Facts {
             brokers,
             quorum,
             topics,
-            dirs: BTreeMap::new(),
-            unserved: BTreeMap::new(),
+            dirs: SortedMap::new(),
+            unserved: SortedMap::new(),
             problems: Vec::new(),
             saturated: Vec::new(),
-            unstable: BTreeSet::new(),
+            unstable: SortedSet::new(),
             is_all_allowed,
         })
     }
@@ -217,8 +215,8 @@ pub fn brokers(client: &mut Client) -> Result<Brokers, Error> {
 }
 
 /// Returns what each broker hosts of `topics`.
-pub fn loads(topics: &[Topic]) -> BTreeMap<NodeId, Load> {
-    let mut loads: BTreeMap<NodeId, Load> = BTreeMap::new();
+pub fn loads(topics: &[Topic]) -> SortedMap<NodeId, Load> {
+    let mut loads: SortedMap<NodeId, Load> = SortedMap::new();
     for topic in topics {
         for partition in &topic.partitions {
             for id in partition.replicas.iter().copied().map(NodeId) {

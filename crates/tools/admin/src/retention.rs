@@ -3,11 +3,10 @@
 //! It resolves each topic's configuration before and after the change, as a broker does. So removing an override,
 //! changing the brokers' default and adding `delete` to the policy all count. It uses only Kafka's requests.
 
-use std::collections::BTreeMap;
 use std::fmt;
 
 use chronik_config::{Layers, TopicConfig};
-use chronik_types::ErrorCode;
+use chronik_types::{ErrorCode, SortedMap};
 
 use crate::text::{counted, joined, named, size};
 use crate::{At, Changes, Client, Error, Owner, Setting, Source, Topic, by_topic, sizes, tier};
@@ -98,7 +97,7 @@ impl Loss {
                 *known = here.into_iter().chain(*known).reduce(Stricter::and);
             }
         }
-        let mut affected = BTreeMap::<_, Vec<_>>::new();
+        let mut affected = SortedMap::<_, Vec<_>>::new();
         for (name, stricter) in names.iter().zip(strictest) {
             match stricter {
                 Some(stricter) => affected.entry(stricter).or_default().push(*name),
@@ -117,7 +116,7 @@ impl Loss {
         let topics = client.retry(Client::all_topics)?;
         let names: Vec<&str> = topics.iter().filter(|one| !one.is_internal).map(|one| &*one.name).collect();
         let mut loss = Loss::default();
-        let mut limited = BTreeMap::<_, Vec<_>>::new();
+        let mut limited = SortedMap::<_, Vec<_>>::new();
         for (name, values) in names.iter().zip(client.topic_values(&names, &KEYS)?) {
             let Ok(values) = values else {
                 loss.unknown.push((*name).to_owned());
@@ -147,7 +146,7 @@ impl Loss {
         Ok(Some(text).filter(|text| !text.is_empty()))
     }
 
-    fn add_all(&mut self, client: &mut Client, mut affected: BTreeMap<Stricter, Vec<&str>>) {
+    fn add_all(&mut self, client: &mut Client, mut affected: SortedMap<Stricter, Vec<&str>>) {
         affected.remove(&Stricter::default());
         for (stricter, names) in affected {
             if client.existing_topics(&names).and_then(|topics| self.add(client, &topics, stricter)).is_err()
@@ -274,7 +273,7 @@ impl Stricter {
             let [topic, broker, cluster, file] =
                 [Source::Topic, Source::Broker, Source::AllBrokers, Source::File].map(|source| {
                     let set = settings.iter().filter(|one| one.source == source);
-                    let mut values: BTreeMap<_, _> =
+                    let mut values: SortedMap<_, _> =
                         set.filter_map(|one| Some((one.name.clone(), one.value.clone()?))).collect();
                     for (key, value) in changes.iter().filter(|_| source == layer) {
                         values.remove(key);

@@ -1,11 +1,11 @@
 //! The sizes of partitions and topics, in bytes and in records, as their leaders report them.
 
-use std::collections::BTreeMap;
+use chronik_types::SortedMap;
 
 use crate::{At, Client, Topic, by_topic, in_requests, led_partitions};
 
 /// Sizes in bytes, by topic and partition.
-pub type Sizes = BTreeMap<String, BTreeMap<i32, u64>>;
+pub type Sizes = SortedMap<String, SortedMap<i32, u64>>;
 
 /// Returns the size of each partition's leader replica. Partitions that their leader does not report are omitted.
 pub fn of_partitions(client: &mut Client, topics: &[Topic]) -> Sizes {
@@ -21,7 +21,7 @@ pub fn of_partitions(client: &mut Client, topics: &[Topic]) -> Sizes {
 }
 
 /// Returns each topic's size in bytes, counting leader replicas only. Topics of unknown size are omitted.
-pub fn sizes(client: &mut Client, topics: &[Topic]) -> BTreeMap<String, u64> {
+pub fn sizes(client: &mut Client, topics: &[Topic]) -> SortedMap<String, u64> {
     let known = of_partitions(client, topics);
     let size = |topic: &Topic| {
         let sizes = known.get(&topic.name).filter(|sizes| sizes.len() == topic.partitions.len())?;
@@ -31,12 +31,12 @@ pub fn sizes(client: &mut Client, topics: &[Topic]) -> BTreeMap<String, u64> {
 }
 
 /// Returns the start and end offset of each partition whose leader responds, by topic and partition.
-pub fn offsets(client: &mut Client, topics: &[Topic]) -> BTreeMap<String, BTreeMap<i32, (i64, i64)>> {
+pub fn offsets(client: &mut Client, topics: &[Topic]) -> SortedMap<String, SortedMap<i32, (i64, i64)>> {
     let all = topics.iter().flat_map(|topic| topic.partitions.iter().map(|one| (&*topic.name, one.index)));
     let starts = client.offsets_at(&by_topic(all), At::Beginning).unwrap_or_default();
     // A frozen leader is not waited for a second time.
     let answered = by_topic(starts.keys().map(|(name, index)| (name.as_str(), *index)));
-    let mut found = BTreeMap::<_, BTreeMap<_, _>>::new();
+    let mut found = SortedMap::<_, SortedMap<_, _>>::new();
     for (key, end) in client.offsets_at(&answered, At::End).unwrap_or_default() {
         let start = starts[&key];
         found.entry(key.0).or_default().insert(key.1, (start, end));
@@ -46,7 +46,7 @@ pub fn offsets(client: &mut Client, topics: &[Topic]) -> BTreeMap<String, BTreeM
 
 /// Returns each topic's number of records, counted by offsets: it includes transaction markers, and what compaction has
 /// removed. Topics of which a partition does not answer are omitted.
-pub fn records(client: &mut Client, topics: &[Topic]) -> BTreeMap<String, i64> {
+pub fn records(client: &mut Client, topics: &[Topic]) -> SortedMap<String, i64> {
     let known = offsets(client, topics);
     let count = |topic: &Topic| {
         let ranges = known.get(&topic.name).filter(|ranges| ranges.len() == topic.partitions.len())?;

@@ -1,11 +1,9 @@
 //! Tiered storage as a client sees it: which topics are tiered, and what the brokers report.
 
-use std::collections::BTreeMap;
-
 use chronik_calls::{DescribeTiering, Refusal};
 use chronik_config::Writer;
 use chronik_config::stored::Stored;
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedMap};
 
 pub use chronik_calls::storage::{TierState, TieredPartition, TieredReplica};
 
@@ -77,9 +75,9 @@ pub fn describe(client: &mut Client, broker: NodeId, partitions: Wanted) -> Resu
 pub struct Status {
     /// Each live broker's requests to the store. `None` from a Kafka broker, and for a user who may not describe the
     /// cluster.
-    pub brokers: BTreeMap<NodeId, Result<Option<TierState>, Error>>,
+    pub brokers: SortedMap<NodeId, Result<Option<TierState>, Error>>,
     /// What the leaders report, by topic and partition.
-    pub partitions: BTreeMap<String, BTreeMap<i32, TieredPartition>>,
+    pub partitions: SortedMap<String, SortedMap<i32, TieredPartition>>,
     /// The leaders whose work fails again and again.
     pub failures: Vec<TieredReplica>,
 }

@@ -2,10 +2,9 @@
 //!
 //! A transaction is hanging if it is open in a partition to which no coordinator will send a marker (KIP-664).
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedMap, SortedSet};
 use chronik_wire::messages::describe_transactions_response::TopicData;
 pub use chronik_wire::messages::describe_transactions_response::TransactionState;
 use chronik_wire::messages::{DescribeTransactionsRequest, ListTransactionsRequest};
@@ -112,14 +111,14 @@ pub fn open(client: &mut Client, topics: &[Topic]) -> Result<Vec<Open>, Error> {
     {
         return Err(Error::NoLeader { subject: format!("{STATE_TOPIC}-{}", away.index) });
     }
-    let mut by_producer: BTreeMap<i64, Vec<&mut Open>> = BTreeMap::new();
+    let mut by_producer: SortedMap<i64, Vec<&mut Open>> = SortedMap::new();
     for open in found.values_mut() {
         by_producer.entry(open.at.producer.producer_id.0).or_default().push(open);
     }
     for listed in client.retry(list)? {
         let Some(its_own) = by_producer.get_mut(&listed.producer) else { continue };
         let state = Rc::new(describe(client, &listed.id)?);
-        let written: BTreeSet<String> = partitions(&state).into_iter().collect();
+        let written: SortedSet<String> = partitions(&state).into_iter().collect();
         for open in its_own {
             open.coordinated = written.contains(&open.partition_name()).then(|| Rc::clone(&state));
             let is_committed = open.coordinated.is_none() && &*state.transaction_state == COMPLETE_COMMIT;
@@ -131,7 +130,10 @@ pub fn open(client: &mut Client, topics: &[Topic]) -> Result<Vec<Open>, Error> {
     Ok(found.into_values().collect())
 }
 
-fn in_partitions(client: &mut Client, topics: &[Topic]) -> Result<BTreeMap<(String, i32, i64), Open>, Error> {
+fn in_partitions(
+    client: &mut Client,
+    topics: &[Topic],
+) -> Result<SortedMap<(String, i32, i64), Open>, Error> {
     let found = client.open_transactions(topics)?.into_iter().map(|at| {
         let key = (at.topic.clone(), at.partition, at.producer.current_txn_start_offset.0);
         (key, Open { at, coordinated: None, committed_by: None })

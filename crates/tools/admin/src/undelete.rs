@@ -2,8 +2,6 @@
 //!
 //! Every step of an undelete can be repeated, so a second run continues the first.
 
-use std::collections::BTreeMap;
-
 use anyhow::{Context, Result, bail};
 pub use chronik_calls::undelete::Deleted;
 use chronik_calls::undelete::{Led, Plan, Request};
@@ -11,6 +9,7 @@ use chronik_calls::{
     AbortKeptTransactions, BeginUndelete, FinishUndelete, ListDeletedTopics, MeasureKeptLogs,
     MoveKeptSegments, PurgeDeletedTopic, RecoverKeptLogs,
 };
+use chronik_types::SortedMap;
 use chronik_types::{NodeId, Offset, PartitionIndex, TopicId};
 
 use crate::records::POLL;
@@ -32,8 +31,8 @@ pub fn list(client: &mut Client) -> Result<Vec<Deleted>, Error> {
 }
 
 /// Returns the bytes that the brokers which answer hold of each deleted topic, over all replicas.
-pub fn sizes(client: &mut Client) -> BTreeMap<TopicId, u64> {
-    let mut sizes = BTreeMap::new();
+pub fn sizes(client: &mut Client) -> SortedMap<TopicId, u64> {
+    let mut sizes = SortedMap::new();
     for broker in client.brokers().unwrap_or_default() {
         for (id, bytes) in client.ask(Some(broker), SUBJECT, &MeasureKeptLogs {}).unwrap_or_default() {
             *sizes.entry(id).or_default() += bytes;
@@ -57,7 +56,7 @@ pub struct Undelete {
     name: String,
     pub plan: Plan,
     /// Each partition as its leader has last described it, with all transactions that this run has aborted.
-    pub partitions: BTreeMap<PartitionIndex, (NodeId, Led)>,
+    pub partitions: SortedMap<PartitionIndex, (NodeId, Led)>,
 }
 
 impl Undelete {
@@ -83,7 +82,7 @@ impl Undelete {
         })?;
         let request = Request { topic_id, name: name.to_owned(), replicas, accepts_loss, is_dry_run };
         let plan = client.ask_any(&subject, &BeginUndelete { request })?;
-        Ok(Undelete { deleted: deleted.clone(), name: name.to_owned(), plan, partitions: BTreeMap::new() })
+        Ok(Undelete { deleted: deleted.clone(), name: name.to_owned(), plan, partitions: SortedMap::new() })
     }
 
     /// Gives the topic its remote segments, aborts its open transactions, and makes it writable. Returns whether it has
@@ -94,7 +93,8 @@ impl Undelete {
     pub fn finish(&mut self, client: &mut Client) -> Result<bool> {
         let topic_id = self.deleted.topic_id;
         let subject = format!("topic {}", self.name);
-        let mut ends: BTreeMap<_, _> = self.plan.leaders.iter().map(|log| (log.partition, log.end)).collect();
+        let mut ends: SortedMap<_, _> =
+            self.plan.leaders.iter().map(|log| (log.partition, log.end)).collect();
         if self.plan.is_tiered {
             self.await_leaders(client, |_| None)?;
             for (&partition, (leader, led)) in &self.partitions {

@@ -1,6 +1,6 @@
 //! Users with their passwords and their groups. A user of a certificate, a ticket or a token may have only groups.
 
-use std::collections::BTreeMap;
+use chronik_types::SortedMap;
 
 pub use chronik_calls::Memberships;
 use chronik_calls::{DescribeUserGroups, RevokeMemberships, SetMembership};
@@ -19,9 +19,9 @@ pub struct User {
 ///
 /// # Errors
 /// No broker answers, or the client may not describe the cluster.
-pub fn groups(client: &mut Client) -> Result<BTreeMap<String, Memberships>, Error> {
+pub fn groups(client: &mut Client) -> Result<SortedMap<String, Memberships>, Error> {
     match client.ask_any("the groups of users", &DescribeUserGroups {}) {
-        Err(Error::Kafka { .. }) => Ok(BTreeMap::new()),
+        Err(Error::Kafka { .. }) => Ok(SortedMap::new()),
         groups => groups,
     }
 }

@@ -1,12 +1,12 @@
 //! The traffic between a cluster's zones: what the brokers have recently counted, projected to a month.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_calls::DescribeZoneTraffic;
 use chronik_calls::zone::{self, Report};
 pub use chronik_calls::zone::{Flow, Path, Zone};
 use chronik_types::NodeId;
+use chronik_types::{SortedMap, SortedSet};
 
 use crate::Client;
 use crate::facts::Facts;
@@ -19,19 +19,19 @@ const WINDOW_MS_MIN: u64 = 60_000;
 #[derive(Default)]
 pub struct Traffic {
     /// The racks that have brokers.
-    pub racks: BTreeSet<String>,
+    pub racks: SortedSet<String>,
     /// The racks in `chronik.client.racks`.
-    pub mapped_racks: BTreeSet<String>,
+    pub mapped_racks: SortedSet<String>,
     /// The brokers that do not refer consumers to their racks.
     pub without_selector: Vec<NodeId>,
     /// The brokers that are down, run Kafka or have no rack.
     pub uncounted: Vec<NodeId>,
-    bytes: BTreeMap<(Path, Zone), u64>,
-    clients: BTreeMap<(zone::Client, Path, Zone), u64>,
+    bytes: SortedMap<(Path, Zone), u64>,
+    clients: SortedMap<(zone::Client, Path, Zone), u64>,
 }
 
 /// Returns the racks of a cluster's brokers.
-pub fn racks(facts: &Facts) -> BTreeSet<String> {
+pub fn racks(facts: &Facts) -> SortedSet<String> {
     facts.brokers.values().filter_map(|broker| broker.rack.clone()).collect()
 }
 

@@ -3,7 +3,6 @@
 //! Brokers do not reveal the passwords and keys in their settings, and no record is read.
 //! What cannot be had is listed in `missing.txt`.
 
-use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
@@ -15,7 +14,7 @@ use chronik_admin::text::{counted, format_error, time};
 use chronik_admin::{Address, Client, Owner, Source, note, platform, view};
 use chronik_config::NoOverrides;
 use chronik_net::url::Body;
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedMap};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use serde_json::json;
@@ -95,7 +94,7 @@ fn bundle(arguments: &Bundle, printer: &mut Printer) -> Result<()> {
 }
 
 /// Returns the host of each broker and voter.
-fn hosts(facts: &Facts) -> BTreeMap<NodeId, String> {
+fn hosts(facts: &Facts) -> SortedMap<NodeId, String> {
     let voters = facts.quorum().into_iter().flat_map(|quorum| &quorum.voters);
     let voters = voters.filter_map(|voter| Some((voter.id, voter.listeners.first()?.1.host.clone())));
     voters.chain(facts.brokers.iter().map(|(id, broker)| (*id, broker.address.host.clone()))).collect()

@@ -3,7 +3,7 @@
 //! Rates are computed from end offsets, committed offsets and the leaders' log sizes, so the command works with any
 //! Kafka cluster. Internal topics are left out.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
@@ -12,7 +12,7 @@ use chronik_admin::sizes::sizes;
 use chronik_admin::text::{size, time};
 use chronik_admin::view::{Cell, View};
 use chronik_admin::{Client, Topic, platform};
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedMap};
 use rustix::termios::tcgetwinsize;
 
 use crate::Printer;
@@ -47,10 +47,10 @@ struct Sample {
     at: Duration,
     topics: Vec<Topic>,
     /// The sum of each topic's end offsets.
-    ends: BTreeMap<String, i64>,
-    bytes: BTreeMap<String, u64>,
+    ends: SortedMap<String, i64>,
+    bytes: SortedMap<String, u64>,
     /// Each group's position and lag, by topic.
-    groups: BTreeMap<String, Totals>,
+    groups: SortedMap<String, Totals>,
 }
 
 /// A topic's rates between two samples.
@@ -107,7 +107,7 @@ fn sample(client: &mut Client) -> Result<Sample> {
     topics.retain(|topic| !topic.is_internal);
     let partitions = |topic: &Topic| topic.partitions.iter().map(|partition| partition.index).collect();
     let wanted = topics.iter().map(|topic| (topic.name.clone(), partitions(topic))).collect();
-    let mut ends = BTreeMap::new();
+    let mut ends = SortedMap::new();
     for ((topic, _), end) in client.end_offsets(&wanted)? {
         *ends.entry(topic).or_insert(0) += end;
     }
@@ -124,7 +124,7 @@ fn sample(client: &mut Client) -> Result<Sample> {
 fn rows<'a>(oldest: &Sample, before: &Sample, now: &'a Sample) -> Vec<Row<'a>> {
     let since = |then: &Sample| now.at.saturating_sub(then.at).as_secs_f64().max(0.001);
     let seconds = since(before);
-    let mut read: BTreeMap<&str, (f64, Option<i64>)> = BTreeMap::new();
+    let mut read: SortedMap<&str, (f64, Option<i64>)> = SortedMap::new();
     for (group, totals) in &now.groups {
         for (topic, total) in totals {
             let (records, lag) = read.entry(topic).or_default();
@@ -157,7 +157,7 @@ fn rows<'a>(oldest: &Sample, before: &Sample, now: &'a Sample) -> Vec<Row<'a>> {
 }
 
 fn screen(now: &Sample, rows: &[Row<'_>]) -> String {
-    let mut leads: BTreeMap<NodeId, usize> = BTreeMap::new();
+    let mut leads: SortedMap<NodeId, usize> = SortedMap::new();
     let partitions = now.topics.iter().flat_map(|topic| &topic.partitions);
     let leaderless = partitions.clone().filter(|partition| partition.leader.is_none()).count();
     partitions

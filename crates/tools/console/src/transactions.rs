@@ -1,14 +1,12 @@
 //! `/transactions`: the transactional ids that the visitor may describe, with the longest open transaction first.
 
-use std::collections::BTreeMap;
-
 use anyhow::Result;
 use chronik_admin::Client;
 use chronik_admin::text::named;
 use chronik_admin::transactions::{self, Listed, ONGOING, TransactionState};
 use chronik_admin::view::{self, Cell};
 use chronik_net::clock;
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedMap};
 use maud::html;
 
 use super::page;
@@ -24,12 +22,12 @@ fn is_unfinished(listed: &Listed) -> bool {
 }
 
 /// Returns the details of the unfinished transactions, by id.
-fn describe(client: &mut Client, all: &[Listed]) -> BTreeMap<String, TransactionState> {
-    let mut by_coordinator: BTreeMap<NodeId, Vec<&str>> = BTreeMap::new();
+fn describe(client: &mut Client, all: &[Listed]) -> SortedMap<String, TransactionState> {
+    let mut by_coordinator: SortedMap<NodeId, Vec<&str>> = SortedMap::new();
     for listed in all.iter().filter(|listed| is_unfinished(listed)) {
         by_coordinator.entry(listed.coordinator).or_default().push(&listed.id);
     }
-    let mut states = BTreeMap::new();
+    let mut states = SortedMap::new();
     for (node, ids) in by_coordinator {
         let described = transactions::describe_at(client, node, &ids[..ids.len().min(DESCRIBED_MAX)]);
         let known = described.unwrap_or_default().into_iter().filter(|state| state.error_code.is_none());

@@ -3,7 +3,7 @@
 //! Only a change that raises a sum is judged, so topics that are beyond a new rule can still be managed and reduced.
 //! A sum is computed when a request first needs it, and then follows that request's changes.
 
-use std::collections::BTreeMap;
+use chronik_types::SortedMap;
 
 use super::{Rule, TopicPolicy};
 use crate::setting::{Reader, key};
@@ -23,7 +23,7 @@ pub struct Footprint {
 #[derive(Debug, Default)]
 pub struct Totals {
     /// By the rule's position. Those that were not needed yet are missing.
-    sums: BTreeMap<usize, Sum>,
+    sums: SortedMap<usize, Sum>,
 }
 
 #[derive(Clone, Copy, Debug)]

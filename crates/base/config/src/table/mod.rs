@@ -20,8 +20,9 @@ mod topic;
 mod topics;
 mod transactions;
 
-use std::collections::BTreeMap;
 use std::sync::LazyLock;
+
+use chronik_types::SortedMap;
 
 use super::{Key, Scope};
 
@@ -54,7 +55,7 @@ pub(super) const AREAS: &[&[Key]] = &[
     tables::TABLES,
 ];
 
-static INDEX: LazyLock<BTreeMap<(Scope, &'static str), &'static Key>> = LazyLock::new(|| {
+static INDEX: LazyLock<SortedMap<(Scope, &'static str), &'static Key>> = LazyLock::new(|| {
     AREAS.iter().flat_map(|area| area.iter()).map(|key| ((key.scope, key.name), key)).collect()
 });
 
@@ -73,7 +74,7 @@ pub fn find(scope: Scope, name: &str) -> Option<&'static Key> {
     let template = template.map(|(_, rest)| crate::MirrorConfig::key("NAME", rest));
     let name = template.as_deref().unwrap_or(name);
     let name = if scope == Scope::Broker { without_listener(name) } else { name };
-    let index: &BTreeMap<(Scope, &str), &'static Key> = &INDEX;
+    let index: &SortedMap<(Scope, &str), &'static Key> = &INDEX;
     index.get(&(scope, name)).copied()
 }
 

@@ -9,8 +9,9 @@ mod tiering;
 pub(super) mod topic_rules;
 mod url;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
+
+use chronik_types::SortedMap;
 
 use super::setting::{FileReader, missing};
 use super::{ConfigError, Lookup, Value};
@@ -152,7 +153,7 @@ impl TierConfig {
     /// # Errors
     /// The URL is invalid.
     pub fn from_url(url: &str) -> Result<TierConfig, ConfigError> {
-        TierConfig::resolve(&BTreeMap::from([(URL, url)]))?.ok_or_else(|| missing(URL))
+        TierConfig::resolve(&SortedMap::from([(URL, url)]))?.ok_or_else(|| missing(URL))
     }
 }
 

@@ -4,7 +4,7 @@ use super::*;
 use crate::{Layers, NoOverrides, Resource, TopicConfig, check_change, check_values, describe_broker};
 
 /// Parses `key=value` pairs that are separated by spaces.
-fn lines(text: &str) -> BTreeMap<&str, &str> {
+fn lines(text: &str) -> SortedMap<&str, &str> {
     text.split_whitespace().map(|line| line.split_once('=').unwrap()).collect()
 }
 
@@ -24,7 +24,7 @@ fn a_url_means_the_same_as_its_lines_for_kafka() {
         let short = TierConfig::from_url(url).unwrap();
         assert_eq!((short.store.to_string().as_str(), &*short.layout.prefix), (store, prefix));
         assert_eq!(short.layout, LayoutConfig { prefix: prefix.into(), ..LayoutConfig::default() });
-        let mut long = kafka_lines(&BTreeMap::from([(URL, url)])).unwrap();
+        let mut long = kafka_lines(&SortedMap::from([(URL, url)])).unwrap();
         assert_eq!(TierConfig::resolve(&long).unwrap().as_ref(), Some(&short), "{url}");
         long.insert(URL, url.to_owned());
         assert_eq!(TierConfig::resolve(&long).unwrap(), Some(short), "{url}");
@@ -133,5 +133,5 @@ fn local_retention_and_copy_lags_are_resolved() {
     assert_eq!(of("retention.ms=9"), [Some(9), None, Some(0), None]);
     assert_eq!(of("local.retention.ms=5 retention.bytes=7 remote.copy.lag.ms=-1"), [5, 7, 5, 7].map(Some));
     assert_eq!(of("retention.ms=-1 remote.copy.lag.ms=-1"), [None, None, Some(0), None]);
-    assert_eq!(kafka_lines(&NoOverrides), Ok(BTreeMap::new()));
+    assert_eq!(kafka_lines(&NoOverrides), Ok(SortedMap::new()));
 }

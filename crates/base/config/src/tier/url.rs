@@ -3,14 +3,14 @@
 //! The URL is expanded into those lines, which are then read like any others. So the lines that [`kafka_lines`] prints
 //! mean the same store and the same keys, and a file may hold both forms as long as they agree.
 
-use std::collections::BTreeMap;
+use chronik_types::SortedMap;
 
 use super::store::{AZURE, BACKEND, FOLDER, GCS, PACKAGE, S3};
 use super::{AIVEN, ENABLE, MANAGER, PREFIX, URL, invalid};
 use crate::setting::FileReader;
 use crate::{ConfigError, Lookup};
 
-type Lines = BTreeMap<&'static str, String>;
+type Lines = SortedMap<&'static str, String>;
 
 const FORMS: &str =
     "it must be s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///FOLDER";
@@ -55,7 +55,7 @@ impl Lookup for Expanded<'_> {
 ///
 /// # Errors
 /// The URL is invalid, or contradicts another line.
-pub fn kafka_lines(file: &dyn Lookup) -> Result<BTreeMap<&'static str, String>, ConfigError> {
+pub fn kafka_lines(file: &dyn Lookup) -> Result<SortedMap<&'static str, String>, ConfigError> {
     let Expanded { mut lines, .. } = Expanded::of(file)?;
     if lines.is_empty() {
         return Ok(lines);

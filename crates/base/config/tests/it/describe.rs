@@ -1,17 +1,16 @@
 //! DescribeConfigs against a transcript of Apache Kafka 4.4.0: values, sources and chains of synonyms.
 
-use std::collections::BTreeMap;
-
 use chronik_config::{
     Described, Layers, NoOverrides, Source, describe_broker, describe_cluster, describe_group, describe_topic,
 };
+use chronik_types::SortedMap;
 
 const FIXTURE: &str = include_str!("../fixtures/kafka-describe.tsv");
 
 /// Keys whose default in Chronik differs from Kafka's.
 const DIFFERENT: &[&str] = &["flush.messages", "log.flush.interval.messages"];
 
-type Overrides = BTreeMap<&'static str, &'static str>;
+type Overrides = SortedMap<&'static str, &'static str>;
 
 fn overrides(pairs: &[(&'static str, &'static str)]) -> Overrides {
     pairs.iter().copied().collect()
@@ -165,7 +164,7 @@ fn a_password_in_a_url_is_not_described() {
         ("abfs://container@account/a:b", "abfs://container@account/a:b"),
         ("A://host:1,B://[::1]:2", "A://host:1,B://[::1]:2"),
     ] {
-        let file: std::collections::BTreeMap<&str, &str> = [(KEY, value)].into();
+        let file: chronik_types::SortedMap<&str, &str> = [(KEY, value)].into();
         let described =
             chronik_config::describe_broker(&Layers { file: &file, ..Layers::none() }, Some(&[KEY]));
         assert_eq!(described[0].value.as_deref(), Some(shown));
@@ -175,7 +174,7 @@ fn a_password_in_a_url_is_not_described() {
 
 #[test]
 fn a_new_topic_shows_the_source_of_a_value_in_another_unit() {
-    let file: std::collections::BTreeMap<&str, &str> = [("log.roll.hours", "1")].into();
+    let file: chronik_types::SortedMap<&str, &str> = [("log.roll.hours", "1")].into();
     let described = chronik_config::describe_new_topic(
         &chronik_config::NoOverrides,
         &Layers { file: &file, ..Layers::none() },

@@ -1,19 +1,18 @@
 //! The language of `chronik.topic.rules`.
 
-use std::collections::BTreeMap;
-
 use chronik_config::{Layers, NoOverrides, Resource, TopicChange, TopicPolicy, check_overrides};
+use chronik_types::SortedMap;
 
 const KEY: &str = "chronik.topic.rules";
 
 fn check(rules: &str, topic: &str, user: Option<&str>, change: TopicChange<'_>) -> Result<(), String> {
     check_overrides(Resource::AllBrokers, [(KEY, rules)], &Layers::none()).unwrap();
-    let cluster = BTreeMap::from([(KEY, rules)]);
+    let cluster = SortedMap::from([(KEY, rules)]);
     let layers = Layers { cluster: &cluster, ..Layers::none() };
     TopicPolicy::resolve(&layers).check(topic, user, change, &layers)
 }
 
-fn overrides(text: &str) -> BTreeMap<&str, &str> {
+fn overrides(text: &str) -> SortedMap<&str, &str> {
     text.split(' ').filter_map(|pair| pair.split_once('=')).collect()
 }
 
@@ -90,9 +89,9 @@ fn a_rule_holds_for_the_topics_and_users_that_it_selects() {
 
 #[test]
 fn the_clusters_rules_replace_those_of_the_file_unless_they_are_invalid() {
-    let file = BTreeMap::from([(KEY, "none: partitions<=0")]);
+    let file = SortedMap::from([(KEY, "none: partitions<=0")]);
     for (stored, is_allowed) in [(None, false), (Some(""), true), (Some("nonsense"), false)] {
-        let cluster: BTreeMap<&str, &str> = stored.map(|text| (KEY, text)).into_iter().collect();
+        let cluster: SortedMap<&str, &str> = stored.map(|text| (KEY, text)).into_iter().collect();
         let layers = Layers { broker: &NoOverrides, cluster: &cluster, file: &file };
         let verdict = TopicPolicy::resolve(&layers).check("a", None, TopicChange::Partitions(1), &layers);
         assert_eq!(verdict.is_ok(), is_allowed, "{stored:?}");
@@ -134,9 +133,9 @@ fn a_rule_judges_what_a_setting_does() {
     const TABLE: (&str, &str) = ("chronik.table", "append");
     let allows = |condition: &str, after: &[(&'static str, &'static str)]| {
         let rule = format!("rule: {condition}");
-        let file = BTreeMap::from([("chronik.topic.rules", &*rule)]);
+        let file = SortedMap::from([("chronik.topic.rules", &*rule)]);
         let layers = Layers { file: &file, ..Layers::none() };
-        let overrides: BTreeMap<_, _> = after.iter().copied().collect();
+        let overrides: SortedMap<_, _> = after.iter().copied().collect();
         let change = TopicChange::Create { partitions: 1, replicas: 1, overrides: &overrides };
         TopicPolicy::resolve(&layers).check("t", None, change, &layers).is_ok()
     };

@@ -1,11 +1,10 @@
 //! The configuration table against Apache Kafka 4.4.0: the same keys, types, defaults, bounds, importance and update
 //! modes, apart from the differences that are listed here.
 
-use std::collections::BTreeSet;
-
 use chronik_config::{
     Importance, Key, Layers, NoOverrides, Scope, ShareConfig, UpdateMode, Valid, describe_topic, find, keys,
 };
+use chronik_types::SortedSet;
 
 const FIXTURE: &str = include_str!("../fixtures/kafka-keys.tsv");
 
@@ -132,7 +131,8 @@ fn every_key_of_kafka_is_known_with_its_facts() {
 
 #[test]
 fn the_topic_keys_that_kafka_lacks_are_described_as_read_only_so_that_mirror_maker_skips_them() {
-    let theirs: BTreeSet<&str> = rows().filter(|row| row.scope == Scope::Topic).map(|row| row.name).collect();
+    let theirs: SortedSet<&str> =
+        rows().filter(|row| row.scope == Scope::Topic).map(|row| row.name).collect();
     let names: Vec<&str> = keys(Scope::Topic).map(|key| key.name).collect();
     for described in describe_topic(&NoOverrides, &Layers::none(), Some(&names)) {
         assert_eq!(described.read_only, !theirs.contains(described.key.name), "{}", described.name);
@@ -141,7 +141,7 @@ fn the_topic_keys_that_kafka_lacks_are_described_as_read_only_so_that_mirror_mak
 
 #[test]
 fn nothing_is_known_that_kafka_does_not_have() {
-    let theirs: BTreeSet<(Scope, &str)> = rows().map(|row| (row.scope, row.name)).collect();
+    let theirs: SortedSet<(Scope, &str)> = rows().map(|row| (row.scope, row.name)).collect();
     for scope in [Scope::Broker, Scope::Topic, Scope::Group, Scope::ClientMetrics] {
         for key in keys(scope) {
             let is_other =

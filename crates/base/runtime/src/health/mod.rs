@@ -8,11 +8,10 @@
 mod disk;
 mod reports;
 
-use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedSet};
 use parking_lot::Mutex;
 
 pub use disk::{DiskFault, DiskMonitor, DiskThresholds};
@@ -29,7 +28,7 @@ pub struct NetworkFaults {
     /// Most other brokers cannot reach this one.
     pub is_unreachable: bool,
     /// Live brokers that this one cannot fetch from, although others can.
-    pub cut_off_from: BTreeSet<NodeId>,
+    pub cut_off_from: SortedSet<NodeId>,
 }
 
 /// The state that a node's failure detector shares with its heartbeats, fetchers and replicas.
@@ -42,7 +41,7 @@ pub struct Health {
     /// The controller's last answer, and when its heartbeat was sent (elapsed time).
     pub assessment: Mutex<Option<(Assessment, Duration)>>,
     /// Brokers that have answered a fetch or a ping since the detector's last tick.
-    pub responsive: Mutex<BTreeSet<NodeId>>,
+    pub responsive: Mutex<SortedSet<NodeId>>,
     /// The detector's verdict on the network.
     pub network: Mutex<NetworkFaults>,
     is_suspended: AtomicBool,

@@ -1,9 +1,8 @@
 //! The controller's table of what brokers report about their disks and about each other. It is kept in memory only.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedMap, SortedSet};
 
 /// The health data that a broker sends with each heartbeat.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -11,7 +10,7 @@ pub struct Report {
     /// The longest recent sync in the log directories that the broker has not given up; zero if they are idle.
     pub sync_latency: Duration,
     /// The brokers that answer neither the reporting broker's fetches nor its pings.
-    pub unreachable: BTreeSet<NodeId>,
+    pub unreachable: SortedSet<NodeId>,
 }
 
 /// The controller's assessment of one broker, sent in the heartbeat response.
@@ -21,14 +20,14 @@ pub struct Assessment {
     /// `None` if there are none.
     pub peer_sync_latency: Option<Duration>,
     /// Live brokers that a minority reports as unreachable. The receiving broker should probe them too.
-    pub suspects: BTreeSet<NodeId>,
+    pub suspects: SortedSet<NodeId>,
     /// Most other brokers cannot reach this one.
     pub is_unreachable: bool,
 }
 
 /// The latest report of each active broker, and until when it counts (elapsed time).
 #[derive(Debug, Default)]
-pub struct Reports(BTreeMap<NodeId, (Report, Duration)>);
+pub struct Reports(SortedMap<NodeId, (Report, Duration)>);
 
 impl Reports {
     /// Takes a broker's report, which counts until `expires`.
@@ -48,7 +47,7 @@ impl Reports {
         // An idle disk says nothing about the storage that it may share with the busy ones.
         latencies.retain(|latency| !latency.is_zero());
         latencies.sort_unstable();
-        let mut accusers: BTreeMap<NodeId, Vec<NodeId>> = BTreeMap::new();
+        let mut accusers: SortedMap<NodeId, Vec<NodeId>> = SortedMap::new();
         for (&accuser, (report, _)) in &self.0 {
             for &accused in report.unreachable.iter().filter(|id| self.0.contains_key(id)) {
                 accusers.entry(accused).or_default().push(accuser);

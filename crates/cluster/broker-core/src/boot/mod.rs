@@ -3,7 +3,6 @@
 pub(crate) mod options;
 mod scan;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_client::peers::Peers;
@@ -24,7 +23,7 @@ use chronik_runtime::env::Env;
 use chronik_runtime::health::Health;
 use chronik_runtime::metrics::Metrics;
 use chronik_runtime::tasks::Tasks;
-use chronik_types::uuid_from_text;
+use chronik_types::{SortedMap, uuid_from_text};
 use indexmap::IndexMap;
 
 use crate::cluster::{Cluster, Registration};
@@ -119,13 +118,13 @@ impl BrokerCore {
             is_configured: false,
             has_begun: false,
             is_beginning: false,
-            deleted: std::collections::BTreeSet::new(),
+            deleted: chronik_types::SortedSet::new(),
             load: vec![0; dirs.len().min(options.config.log_dirs.len())],
-            pending_deletions: BTreeMap::new(),
-            new_epochs: BTreeMap::new(),
-            kept: BTreeMap::new(),
+            pending_deletions: SortedMap::new(),
+            new_epochs: SortedMap::new(),
+            kept: SortedMap::new(),
             lost_dirs: options.config.lost_log_dirs.iter().filter_map(|id| uuid_from_text(id)).collect(),
-            reported: std::collections::BTreeSet::new(),
+            reported: chronik_types::SortedSet::new(),
             outdated: OutdatedSettings::default(),
         };
         let reserve = Reserve::new(files.disk(), &dirs[metadata_dir].data.path, options.reserve_bytes);

@@ -1,18 +1,18 @@
 //! What a node is started with.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use chronik_config::{BrokerConfig, Layers, NoOverrides, NodeConfig, Validator};
 use chronik_log::disk::Disk;
+use chronik_types::SortedMap;
 
 /// The configuration, the disk and the limits of a node.
 pub struct NodeOptions {
     /// The typed configuration. Listeners with port 0 must have been given their real ports.
     pub config: NodeConfig,
     /// The static configuration as raw keys and values, which dynamic configuration overrides.
-    pub file: BTreeMap<String, String>,
+    pub file: SortedMap<String, String>,
     /// The file system that holds the node's directories.
     pub disk: Arc<dyn Disk>,
     /// The current configuration: shared with the listeners and connections of the node.
@@ -28,7 +28,7 @@ pub struct NodeOptions {
 }
 
 /// Returns the initial effective configuration, before any dynamic overrides, for [`NodeOptions::in_force`].
-pub fn in_force(file: &BTreeMap<String, String>) -> Arc<ArcSwap<BrokerConfig>> {
+pub fn in_force(file: &SortedMap<String, String>) -> Arc<ArcSwap<BrokerConfig>> {
     let layers = Layers { broker: &NoOverrides, cluster: &NoOverrides, file };
     Arc::new(ArcSwap::from_pointee(BrokerConfig::resolve(&layers)))
 }

@@ -1,11 +1,11 @@
 //! The controller's side of CreateTopics (19), for topics that are authorized or that a broker wants for itself.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_config::{TopicCreation, describe_new_topic};
 use chronik_metadata::cluster::{CommandError, CreateTopics, CreatedTopic, NewTopic, Seed};
 use chronik_metadata::records::Name;
+use chronik_types::SortedMap;
 use chronik_wire::messages::create_topics_request::CreatableTopic;
 use chronik_wire::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
 use chronik_wire::messages::{CreateTopicsRequest, CreateTopicsResponse};
@@ -71,7 +71,7 @@ pub fn answer(
 }
 
 fn configs(cluster: &Cluster, created: &CreatedTopic) -> Vec<CreatableTopicConfigs> {
-    let overrides: BTreeMap<Name, Name> = created.configs.iter().cloned().collect();
+    let overrides: SortedMap<Name, Name> = created.configs.iter().cloned().collect();
     let image = cluster.image();
     let described = cluster.with_layers(&image, |layers| describe_new_topic(&overrides, layers));
     let config = |described: chronik_config::Described| CreatableTopicConfigs {

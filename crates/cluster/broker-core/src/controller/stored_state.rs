@@ -1,6 +1,5 @@
 //! Answers the calls that read [`chronik_config::stored`] state, and those that change it for tiered storage.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronik_calls::{
@@ -13,7 +12,7 @@ use chronik_metadata::cluster::{
     AlterStoredState, Ask, ClusterState, CommandError, ConfigResource, NewTopic, Seed,
 };
 use chronik_types::acl::{Operation, ResourceType};
-use chronik_types::{ErrorCode, ProducerId};
+use chronik_types::{ErrorCode, ProducerId, SortedMap, SortedSet};
 
 use crate::calls::{Caller, Handlers};
 use crate::cluster::Cluster;
@@ -22,7 +21,7 @@ use crate::cluster::Cluster;
 pub fn add_handlers(cluster: &Arc<Cluster>, handlers: &mut Handlers) {
     handlers.add(cluster, |cluster, caller, DescribeTopicState { topics }| async move {
         let state = &cluster.image().state;
-        let mut topics = BTreeSet::from_iter(topics);
+        let mut topics = SortedSet::from_iter(topics);
         topics.retain(|name| caller.may(Operation::DescribeConfigs, ResourceType::Topic, name));
         let described = topics.into_iter().map(|name| {
             let values = state.topic_id(&name).map(|_| values(state, &ConfigResource::topic(&*name)));
@@ -51,7 +50,7 @@ pub fn add_handlers(cluster: &Arc<Cluster>, handlers: &mut Handlers) {
     handlers.add(cluster, create_restored_topic);
 }
 
-fn values(state: &ClusterState, resource: &ConfigResource) -> BTreeMap<String, String> {
+fn values(state: &ClusterState, resource: &ConfigResource) -> SortedMap<String, String> {
     let is_listed = |key: &str| {
         stored::is_key(key) && UserGroups::user_of(key).is_none() && !key.starts_with(KeptTopic::KEY)
     };

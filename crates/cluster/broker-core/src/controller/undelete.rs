@@ -1,6 +1,5 @@
 //! The controller's part of `chronik topic undelete`: its calls, and the end of a deleted topic's time.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +8,7 @@ use chronik_calls::{BeginUndelete, FinishUndelete, ListDeletedTopics, PurgeDelet
 use chronik_metadata::cluster::{ForgetKeptTopics, Seed, Undelete};
 use chronik_runtime::blocking;
 use chronik_types::acl::{Operation, ResourceType};
-use chronik_types::{Millis, TopicId};
+use chronik_types::{Millis, SortedMap, TopicId};
 
 use crate::calls::{Caller, Handlers};
 use crate::cluster::Cluster;
@@ -67,7 +66,7 @@ fn list(cluster: &Cluster, caller: &dyn Caller, name: Option<&str>) -> Vec<Delet
 /// the node has known of it for that long, since the clock that dated its deletion may have been ahead.
 pub(crate) async fn expire(cluster: Arc<Cluster>) {
     let env = &*cluster.env;
-    let mut known = BTreeMap::<TopicId, (Option<(Millis, u64)>, Duration)>::new();
+    let mut known = SortedMap::<TopicId, (Option<(Millis, u64)>, Duration)>::new();
     if !cluster.options.is_controller {
         return;
     }

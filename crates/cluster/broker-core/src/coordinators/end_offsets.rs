@@ -2,7 +2,6 @@
 //!
 //! Local partitions are read directly, others with one ListOffsets request per leader.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +10,7 @@ use chronik_client::offsets::{LATEST, Lookup};
 use chronik_client::peers::Purpose;
 use chronik_client::route::{Routed, TopicRef};
 use chronik_client::topic_client::{Attempt, Led, Retry};
-use chronik_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId};
+use chronik_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, SortedMap, TopicId};
 use futures_util::future::join_all;
 
 use super::Coordinators;
@@ -20,7 +19,7 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 const USER: &str = "share-groups";
 
 /// The result for each partition.
-pub(crate) type EndOffsets = BTreeMap<(TopicId, PartitionIndex), Result<Offset, ErrorCode>>;
+pub(crate) type EndOffsets = SortedMap<(TopicId, PartitionIndex), Result<Offset, ErrorCode>>;
 
 impl Coordinators {
     /// Makes one attempt for each partition. A partition whose leader is unknown or does not answer is left out.

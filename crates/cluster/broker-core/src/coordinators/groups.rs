@@ -2,7 +2,6 @@
 //!
 //! The group logic itself is in [`chronik_coordinator::group`].
 
-use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +13,7 @@ use chronik_runtime::backoff::Backoff;
 use chronik_runtime::heavy;
 use chronik_runtime::owner::{Owner, Party};
 use chronik_runtime::panics::{self, Panic};
-use chronik_types::{ErrorCode, Name};
+use chronik_types::{ErrorCode, Name, SortedMap};
 
 use super::{Coordinators, Hosted, share_jobs};
 use crate::cluster::Cluster;
@@ -125,8 +124,8 @@ impl Coordinators {
     }
 
     /// Counts the groups by type and state.
-    pub(crate) fn count_groups(&self) -> BTreeMap<(Name, Name), i64> {
-        let mut counts = BTreeMap::new();
+    pub(crate) fn count_groups(&self) -> SortedMap<(Name, Name), i64> {
+        let mut counts = SortedMap::new();
         for shard in self.engine.shards::<Groups>().all() {
             for group in shard.inspect(Groups::all_groups).unwrap_or_default() {
                 *counts.entry((group.group_type, group.group_state)).or_default() += 1;

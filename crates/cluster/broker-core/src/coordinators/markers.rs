@@ -3,7 +3,6 @@
 //! Local partitions are written directly, others with WriteTxnMarkers, and failures are retried until every partition
 //! has its marker. A deleted partition needs none. The coordinator then records the transaction as complete.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,7 +20,7 @@ use chronik_records::batch::{EndTxnMarker, Origin};
 use chronik_replica::partition::{AppendOptions, Partition, make_durable_together};
 use chronik_runtime::backoff::Backoff;
 use chronik_runtime::wait::{Wait, WaitOrDeadline};
-use chronik_types::{ErrorCode, PartitionIndex, TopicPartition};
+use chronik_types::{ErrorCode, PartitionIndex, SortedMap, TopicPartition};
 use chronik_wire::messages::WriteTxnMarkersRequest;
 use chronik_wire::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use futures_util::future::join_all;
@@ -88,7 +87,7 @@ fn attempt(coordinators: &Arc<Coordinators>, led: &Led, ending: TransactionResul
     });
     Box::pin(async move {
         let response = response.await.map_err(|error| error.code())?;
-        let mut codes = BTreeMap::new();
+        let mut codes = SortedMap::new();
         for topic in response.markers.iter().flat_map(|marker| &marker.topics) {
             codes.extend(
                 topic.partitions.iter().map(|one| ((&*topic.name, one.partition_index), one.error_code)),

@@ -4,11 +4,10 @@
 //! while TCP may still deliver the first request, which would then end a later transaction. Such a request is
 //! recognized by arriving on an older connection than the producer has used since.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use chronik_types::Name;
+use chronik_types::{Name, SortedMap};
 use parking_lot::Mutex;
 
 /// The minimum time an idle producer is remembered. TCP has stopped retransmitting by then.
@@ -24,7 +23,7 @@ pub struct ProducerConnections {
 #[derive(Default)]
 struct Latest {
     /// By transactional id: the connection's number, and when the id was last used.
-    by_id: BTreeMap<Name, (u64, Duration)>,
+    by_id: SortedMap<Name, (u64, Duration)>,
     next_expiry: Duration,
 }
 

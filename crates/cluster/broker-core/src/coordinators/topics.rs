@@ -4,14 +4,13 @@
 //! requesting broker's `offsets.topic.*`, `transaction.state.log.*` or `share.coordinator.state.topic.*` settings, and
 //! with those that [`InternalTopic`] pins.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_client::peers::Purpose;
 use chronik_config::{BrokerConfig, NoOverrides, NodeConfig};
 use chronik_metadata::cluster::{ClusterState, InternalTopic};
-use chronik_types::{ErrorCode, NodeId, PartitionIndex, TopicPartition};
+use chronik_types::{ErrorCode, NodeId, PartitionIndex, SortedMap, SortedSet, TopicPartition};
 use chronik_wire::messages::CreateTopicsRequest;
 use chronik_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use parking_lot::Mutex;
@@ -36,7 +35,7 @@ type TopicSettings = Vec<(&'static str, String)>;
 pub struct CoordinatorTopics {
     cluster: Arc<Cluster>,
     /// Topics whose failed creation has already been logged.
-    refused: Mutex<BTreeSet<&'static str>>,
+    refused: Mutex<SortedSet<&'static str>>,
 }
 
 /// How long a coordinator lookup waits for the topic to be created.
@@ -234,7 +233,7 @@ impl CoordinatorTopics {
         let (partitions, replication_factor, configs) =
             (topic.layout)(&self.cluster.config.load(), &self.cluster.options);
         // The controller may be Kafka's, which would not add them.
-        let mut configs: BTreeMap<&str, String> = configs.into_iter().collect();
+        let mut configs: SortedMap<&str, String> = configs.into_iter().collect();
         for (key, value) in topic.row().missing_settings(&NoOverrides) {
             configs.entry(key).or_insert_with(|| value.to_owned());
         }

@@ -8,14 +8,13 @@
 //! At most one ping per broker is in flight. Callers that arrive meanwhile share the next one, because a ping only
 //! proves liveness to callers from before it was sent.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_client::peers::Purpose;
 use chronik_client::suspects::Address;
 use chronik_runtime::wait::{Wait, WaitOrDeadline};
-use chronik_types::{ErrorCode, NodeId};
+use chronik_types::{ErrorCode, NodeId, SortedMap, SortedSet};
 use chronik_wire::client::api_versions_request;
 use parking_lot::Mutex;
 
@@ -28,7 +27,7 @@ const ASK_MAX: Duration = Duration::from_millis(500);
 
 /// The callers waiting for the next ping to each address. An address has an entry while a ping to it is in flight.
 #[derive(Default)]
-struct Waiting(Mutex<BTreeMap<Address, Vec<Arc<Wait>>>>);
+struct Waiting(Mutex<SortedMap<Address, Vec<Arc<Wait>>>>);
 
 /// Pings partition leaders on behalf of Metadata requests.
 pub struct LivenessProbes {
@@ -64,7 +63,7 @@ impl LivenessProbes {
     }
 
     /// Waits up to [`WAIT_MAX`] until each broker's ping has succeeded or failed.
-    pub async fn confirm(self: &Arc<LivenessProbes>, leaders: BTreeSet<NodeId>) {
+    pub async fn confirm(self: &Arc<LivenessProbes>, leaders: SortedSet<NodeId>) {
         let asked: Vec<_> = leaders.into_iter().filter_map(|leader| self.ask(leader)).collect();
         if asked.is_empty() {
             return;

@@ -3,13 +3,12 @@
 //! A leader's fetch responses show that it is reachable. It is pinged only when they stop; so is a broker that another
 //! one has reported.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_client::peers::Purpose;
 use chronik_runtime::health::{Assessment, NetworkFaults};
-use chronik_types::{BrokerEpoch, NodeId};
+use chronik_types::{BrokerEpoch, NodeId, SortedMap, SortedSet};
 use chronik_wire::client::api_versions_request;
 
 use crate::cluster::Cluster;
@@ -17,7 +16,7 @@ use crate::replicas::Replicas;
 
 /// The brokers that are watched.
 #[derive(Default)]
-pub(super) struct Peers(BTreeMap<NodeId, Peer>);
+pub(super) struct Peers(SortedMap<NodeId, Peer>);
 
 struct Peer {
     epoch: BrokerEpoch,
@@ -58,7 +57,7 @@ impl Peers {
     }
 
     /// Watches the active brokers that this one follows, that are suspected, or that have not answered for a while.
-    fn choose(&mut self, replicas: &Replicas, suspects: &BTreeSet<NodeId>, timeout: Duration) {
+    fn choose(&mut self, replicas: &Replicas, suspects: &SortedSet<NodeId>, timeout: Duration) {
         let image = replicas.cluster.image();
         let leaders = replicas.replication.leaders();
         let epoch_of = |id: NodeId| {
@@ -76,7 +75,7 @@ impl Peers {
     }
 
     /// The brokers that have been silent for the timeout.
-    pub(super) fn unreachable(&self, timeout: Duration) -> BTreeSet<NodeId> {
+    pub(super) fn unreachable(&self, timeout: Duration) -> SortedSet<NodeId> {
         self.0.iter().filter(|(_, peer)| peer.silence >= timeout).map(|(id, _)| *id).collect()
     }
 }

@@ -9,7 +9,6 @@
 //! `controller.quorum.bootstrap.servers` begins the cluster, but only once every other one has said that it was never in
 //! a cluster. In all other cases the node starts as an observer, and asks to become a voter.
 
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +18,7 @@ use chronik_config::NodeConfig;
 use chronik_log::disk::Disk;
 use chronik_runtime::env::Env;
 use chronik_runtime::tasks::Tasks;
-use chronik_types::ErrorCode;
+use chronik_types::{ErrorCode, SortedSet};
 use chronik_wire::messages::vote_request::{PartitionData, TopicData};
 use chronik_wire::messages::{DescribeClusterRequest, DescribeClusterResponse, VoteRequest};
 
@@ -168,7 +167,7 @@ pub fn other_controllers(config: &NodeConfig) -> Vec<(Arc<str>, u16)> {
         advertised.any(|own| *own.host == *host && own.port == port)
     };
     let servers = config.quorum.bootstrap_servers.iter().filter(|(host, port)| !own(host, *port));
-    voters.chain(servers.cloned()).collect::<BTreeSet<_>>().into_iter().collect()
+    voters.chain(servers.cloned()).collect::<SortedSet<_>>().into_iter().collect()
 }
 
 /// Sends DescribeCluster to a controller; `None` if that fails.

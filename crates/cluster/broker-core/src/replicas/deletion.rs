@@ -1,7 +1,6 @@
 //! Deletes the files of replicas that left this broker. All logs that one image removes are renamed together, and
 //! deleted after a delay.
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -11,7 +10,7 @@ use chronik_log::LogError;
 use chronik_replica::dirs::Dir;
 use chronik_runtime::blocking;
 use chronik_runtime::env::Urgency;
-use chronik_types::TopicPartition;
+use chronik_types::{SortedSet, TopicPartition};
 use uuid::Uuid;
 
 use super::reconcile::Reconcile;
@@ -19,7 +18,7 @@ use super::reconcile::Reconcile;
 /// The logs of one directory that are deleted together.
 #[derive(Default)]
 pub(crate) struct PendingDeletion {
-    pub(super) names: BTreeSet<TopicPartition>,
+    pub(super) names: SortedSet<TopicPartition>,
     /// The size of those that were open.
     pub(super) bytes: u64,
 }

@@ -3,7 +3,6 @@
 //! A report lists only the replicas that have changed or were read. If the controller is new, or has missed a report, the
 //! broker lists all of them once.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -14,7 +13,7 @@ use chronik_client::peers::Purpose;
 use chronik_config::BalanceMode;
 use chronik_replica::schedule::{Next, Work};
 use chronik_runtime::wait::{unless, until};
-use chronik_types::uuid_to_text;
+use chronik_types::{SortedMap, uuid_to_text};
 
 use super::Replicas;
 
@@ -132,7 +131,7 @@ fn changed(replicas: &Replicas, lists_all: bool) -> Vec<ReplicaReport> {
 /// Returns the space of the log directories, in all and by volume. Several of them may share one. Blocks.
 fn disks(replicas: &Replicas) -> (Disks, Volumes) {
     let config = replicas.cluster.config();
-    let mut volumes = BTreeMap::new();
+    let mut volumes = SortedMap::new();
     let mut disks = Disks::default();
     // A directory that has only the metadata log comes last.
     let dirs = replicas.dirs.iter().take(replicas.cluster.options.log_dirs.len());

@@ -3,15 +3,13 @@
 //!
 //! Thousands of topics may have the same setting, so each is reported once per run, with the first resource that has it.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use chronik_config::{Scope, outdated};
 use chronik_metadata::cluster::{ClusterState, ConfigResource, ResourceKind};
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedMap, SortedSet};
 
 /// The settings that were reported: the scope, and the key with what becomes of it.
 #[derive(Debug, Default)]
-pub(crate) struct OutdatedSettings(BTreeSet<(Scope, String)>);
+pub(crate) struct OutdatedSettings(SortedSet<(Scope, String)>);
 
 impl OutdatedSettings {
     /// Logs the outdated settings of `resources` that concern broker `node` and were not logged before.
@@ -32,7 +30,7 @@ impl OutdatedSettings {
         node: NodeId,
         resources: impl IntoIterator<Item = &'a ConfigResource>,
     ) -> Vec<String> {
-        let mut found: BTreeMap<(Scope, String), (&str, usize)> = BTreeMap::new();
+        let mut found: SortedMap<(Scope, String), (&str, usize)> = SortedMap::new();
         for resource in resources {
             let scope = match resource.kind {
                 ResourceKind::Topic => Scope::Topic,

@@ -1,10 +1,9 @@
 //! What only this broker knows to be wrong with it, beside its unserved replicas and the state of its directories. The
 //! commands and the console get it with DescribeStorage. Each problem also has a metric and an alert rule.
 
-use std::collections::BTreeSet;
-
 use chronik_calls::storage::{BrokerProblem, Problems, UnservedReplica};
 use chronik_replica::lost::Loss;
+use chronik_types::SortedSet;
 
 use super::Replicas;
 use super::replication::stalls;
@@ -24,7 +23,7 @@ impl Replicas {
         if let Some(fault) = self.detected_fault() {
             add(fault.to_owned(), "see its log; it takes its partitions back when the fault is gone");
         }
-        let leaders: BTreeSet<_> = stalls::all(self).iter().map(|stall| stall.leader).collect();
+        let leaders: SortedSet<_> = stalls::all(self).iter().map(|stall| stall.leader).collect();
         for leader in leaders {
             add(format!("replicas have stopped fetching from broker {leader}"), "its log has the reason");
         }

@@ -5,14 +5,13 @@
 //! that broker. If the same response moves a partition away from it, the two can race, and the partition then waits for
 //! the next response.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_client::suspects::Address;
 use chronik_metadata::cluster::Broker;
 use chronik_metadata::image::Published;
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedMap};
 use parking_lot::Mutex;
 
 /// How long a fenced broker stays in Metadata responses.
@@ -20,7 +19,7 @@ const LISTED_FOR: Duration = Duration::from_secs(3);
 
 /// The brokers that are fenced or about to be, and since when.
 #[derive(Default)]
-pub struct RecentlyFenced(Mutex<BTreeMap<NodeId, Duration>>);
+pub struct RecentlyFenced(Mutex<SortedMap<NodeId, Duration>>);
 
 /// Whether `broker` is active and has an endpoint at this address.
 pub fn serves_at(broker: &Broker, (host, port): &Address) -> bool {

@@ -5,7 +5,6 @@
 //! with the cluster; before that, nothing is opened or deleted. This is the only code that adds or removes partitions
 //! or changes their roles. It acts on the image, on what is on disk, and on the health of disks and network.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -30,7 +29,9 @@ use chronik_runtime::health::Health;
 use chronik_runtime::metrics::Metrics;
 use chronik_runtime::tasks::Tasks;
 use chronik_tier::Remote;
-use chronik_types::{LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, TopicPartition};
+use chronik_types::{
+    LeaderEpoch, NodeId, Offset, PartitionIndex, SortedMap, SortedSet, TopicId, TopicPartition,
+};
 use foldhash::fast::FixedState;
 use indexmap::IndexMap;
 use uuid::Uuid;
@@ -52,7 +53,7 @@ pub(crate) struct Reconcile {
     pub(crate) env: Arc<dyn Env>,
     pub(crate) tasks: Arc<Tasks>,
     pub(crate) node: NodeId,
-    pub(crate) file: Arc<BTreeMap<String, String>>,
+    pub(crate) file: Arc<SortedMap<String, String>>,
     pub(crate) config: Arc<ArcSwap<BrokerConfig>>,
     pub(crate) validate: Validator,
     pub(crate) metrics: Arc<Metrics>,
@@ -86,19 +87,19 @@ pub(crate) struct Reconcile {
     /// Whether [`Reconcile::begin`] is running, so that the scan of the directories is recent.
     pub(crate) is_beginning: bool,
     /// Topics whose deletion was seen before the node caught up, so that their logs are safe to delete.
-    pub(crate) deleted: BTreeSet<TopicId>,
+    pub(crate) deleted: SortedSet<TopicId>,
     /// Partitions per log directory, to place new ones. A move is counted just after its switch.
     pub(crate) load: Vec<isize>,
     /// Logs queued for deletion, by directory index. Each group is renamed together.
-    pub(crate) pending_deletions: BTreeMap<usize, PendingDeletion>,
+    pub(crate) pending_deletions: SortedMap<usize, PendingDeletion>,
     /// The leaders that have yet to record the start of their epoch, by directory index.
-    pub(crate) new_epochs: BTreeMap<usize, Vec<(Arc<Partition>, CaughtUp)>>,
+    pub(crate) new_epochs: SortedMap<usize, Vec<(Arc<Partition>, CaughtUp)>>,
     /// The logs of deleted topics that can be brought back.
-    pub(crate) kept: BTreeMap<TopicId, super::kept::KeptLogs>,
+    pub(crate) kept: SortedMap<TopicId, super::kept::KeptLogs>,
     /// `chronik.log.dirs.lost`.
     pub(crate) lost_dirs: Vec<Uuid>,
     /// The ids of the tiered topics and missing directories for which an error was already logged.
-    pub(crate) reported: BTreeSet<Uuid>,
+    pub(crate) reported: SortedSet<Uuid>,
     pub(crate) outdated: OutdatedSettings,
     /// Set if the broker has an object store.
     pub(crate) remote: Option<Arc<Remote>>,
@@ -236,7 +237,7 @@ impl Reconcile {
         self.start_deletions();
         self.remove_leftovers();
         self.persist_epochs();
-        self.deleted = BTreeSet::new();
+        self.deleted = SortedSet::new();
         self.metrics.partitions.set(self.partitions.count() as i64);
     }
 

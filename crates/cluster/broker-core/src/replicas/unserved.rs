@@ -4,10 +4,8 @@
 //! Reconciliation notes every replica for which it ends up without an open log, whatever the cause. The list has its own
 //! lock, so that a hanging disk does not keep it from being read.
 
-use std::collections::BTreeMap;
-
 use chronik_metadata::cluster::Topic;
-use chronik_types::{Offset, PartitionIndex, TopicId, TopicPartition};
+use chronik_types::{Offset, PartitionIndex, SortedMap, TopicId, TopicPartition};
 use parking_lot::Mutex;
 
 use super::Replicas;
@@ -86,7 +84,7 @@ impl Unserved {
 
 /// The unserved replicas that reconciliation knows of.
 #[derive(Debug, Default)]
-pub(crate) struct UnservedReplicas(Mutex<BTreeMap<Key, (TopicPartition, Unserved)>>);
+pub(crate) struct UnservedReplicas(Mutex<SortedMap<Key, (TopicPartition, Unserved)>>);
 
 impl UnservedReplicas {
     pub(super) fn insert(&self, topic: &Topic, index: PartitionIndex, why: Unserved) {
@@ -153,7 +151,7 @@ impl Replicas {
     /// Returns the replicas that this broker cannot serve, sorted by name. Takes no time while there are none.
     pub fn unserved(&self) -> Vec<(TopicPartition, Unserved)> {
         let noted = self.unserved.0.lock().clone();
-        let mut all = BTreeMap::new();
+        let mut all = SortedMap::new();
         for ((id, index), (name, why)) in noted {
             let start = || self.partitions.get(id, index)?.with_log(|log, _| log.start_offset());
             if !matches!(why, Unserved::Unreadable(at) if start().is_some_and(|start| start > at)) {

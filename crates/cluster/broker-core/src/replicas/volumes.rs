@@ -1,15 +1,14 @@
 //! Reports what the I/O schedulers measure on the volumes of the log directories and their journals.
 
-use std::collections::BTreeMap;
-
 use chronik_calls::storage::BrokerProblem;
 use chronik_log::disk::scheduler::{Limit, Usage, Work};
 use chronik_runtime::metrics::{Family, Page};
+use chronik_types::SortedMap;
 
 use super::Replicas;
 
 /// The broker's volumes, by the names of their devices.
-pub(super) struct Volumes(BTreeMap<String, Volume>);
+pub(super) struct Volumes(SortedMap<String, Volume>);
 
 struct Volume {
     usage: Usage,
@@ -20,7 +19,7 @@ struct Volume {
 impl Volumes {
     /// Reads the schedulers' counters, without any I/O.
     pub(super) fn measure(replicas: &Replicas) -> Volumes {
-        let mut volumes = BTreeMap::new();
+        let mut volumes = SortedMap::new();
         for dir in replicas.dirs.iter().map(|dir| &dir.data) {
             for (device, content) in [(&dir.device, "logs"), (&dir.journal_device, "journal")] {
                 let Some(device) = device else { continue };

@@ -10,14 +10,13 @@ mod error;
 mod format;
 mod recover;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronik_config::NodeConfig;
 use chronik_log::disk::Mode;
 use chronik_log::{DirKind, DirName, Files, JournalOptions, LogDir, LogError, MetaProperties};
 use chronik_replica::data_dir::PROBE;
-use chronik_types::{Millis, TopicPartition, uuid_to_text};
+use chronik_types::{Millis, SortedMap, SortedSet, TopicPartition, uuid_to_text};
 use uuid::Uuid;
 
 pub use chronik_quorum::recovery::MetadataCopy;
@@ -117,7 +116,7 @@ fn check_logs(
     held: &[(LogDir, Option<MetaProperties>)],
     metadata_dir: usize,
 ) -> Result<Vec<(&LogDir, TopicPartition)>, StorageError> {
-    let mut seen: BTreeMap<TopicPartition, &LogDir> = BTreeMap::new();
+    let mut seen: SortedMap<TopicPartition, &LogDir> = SortedMap::new();
     let mut copies = Vec::new();
     for (at, (log_dir, _)) in held.iter().enumerate() {
         let dir = log_dir.path();
@@ -161,7 +160,7 @@ fn directory_id(
 }
 
 fn check_ids(dirs: &[Opened]) -> Result<(), StorageError> {
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     match dirs.iter().find(|opened| !seen.insert(opened.directory_id)) {
         Some(twice) => Err(StorageError::SameId {
             path: twice.log_dir.path().to_owned(),

@@ -1,6 +1,5 @@
 //! `chronik cluster recover-quorum` on the directories of a stopped node.
 
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -8,7 +7,7 @@ use chronik_config::NodeConfig;
 use chronik_log::{Files, LogDir};
 use chronik_quorum::recovery::{self, MetadataCopy};
 use chronik_raft::VoterSet;
-use chronik_types::{Millis, NodeId};
+use chronik_types::{Millis, NodeId, SortedSet};
 use uuid::Uuid;
 
 use super::dirs::{METADATA_LOG, lock};
@@ -22,7 +21,7 @@ pub struct RecoverQuorum<'a> {
     /// The cluster that the copy is of.
     pub cluster_id: &'a str,
     /// Brokers that the elections wait for, besides those that the copy knows.
-    pub awaited: BTreeSet<NodeId>,
+    pub awaited: SortedSet<NodeId>,
 }
 
 impl RecoverQuorum<'_> {

@@ -1,11 +1,11 @@
 //! Tests opening and formatting log directories that are empty, formatted, half formatted, in use, or another node's or
 //! cluster's, on an in-memory disk.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 
 use chronik_fakes::disk::MemoryDisk;
 use chronik_log::disk::{Disk, read_file, replace_file};
+use chronik_types::SortedMap;
 
 use super::*;
 
@@ -18,7 +18,7 @@ const BASE: &[(&str, &str)] = &[
 ];
 
 fn config(more: &[(&'static str, &'static str)]) -> NodeConfig {
-    let file: BTreeMap<&str, &str> = BASE.iter().chain(more).copied().collect();
+    let file: SortedMap<&str, &str> = BASE.iter().chain(more).copied().collect();
     NodeConfig::resolve(&file).unwrap()
 }
 
@@ -76,7 +76,7 @@ fn the_device_of_the_journal_must_be_there_and_apart() {
     machine.disk.create_dir_all(Path::new("/fast")).unwrap();
     let storage = machine.open(&setting).unwrap();
     assert_eq!(storage.dirs[1].log_dir.journal().unwrap().device(), Some(Path::new("/fast")));
-    let within: BTreeMap<_, _> =
+    let within: SortedMap<_, _> =
         BASE.iter().copied().chain([("chronik.journal.dir", "/b/journal")]).collect();
     assert!(NodeConfig::resolve(&within).unwrap_err().to_string().contains("within the log directory /b"));
 }

@@ -14,7 +14,6 @@ mod suspended;
 mod tests;
 
 use std::any::Any;
-use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::fmt;
 use std::future::poll_fn;
@@ -30,7 +29,7 @@ use chronik_runtime::panics::{self, Panic};
 use chronik_runtime::suspensions::Suspensions;
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::Changes;
-use chronik_types::{ErrorCode, Name, PartitionIndex, TopicId};
+use chronik_types::{ErrorCode, Name, PartitionIndex, SortedMap, TopicId};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
@@ -100,10 +99,10 @@ pub struct TaskStatus {
 pub struct Supervisor {
     env: Arc<dyn Env>,
     owner: Arc<Tasks>,
-    entries: Mutex<BTreeMap<TaskId, Entry>>,
+    entries: Mutex<SortedMap<TaskId, Entry>>,
     /// The latest panic of each task, with the elapsed time at which it happened.
-    panics: Mutex<BTreeMap<TaskId, (Panic, Duration)>>,
-    suspensions: Mutex<BTreeMap<Kind, Suspensions>>,
+    panics: Mutex<SortedMap<TaskId, (Panic, Duration)>>,
+    suspensions: Mutex<SortedMap<Kind, Suspensions>>,
     /// Their shards keep their own suspensions.
     coordinators: Arc<Engine>,
     /// `chronik.services.paused`.
@@ -256,7 +255,7 @@ impl Supervisor {
 
     /// Returns the state of every task, and of those that have ended but panicked recently.
     pub fn statuses(&self) -> Vec<TaskStatus> {
-        let mut all: BTreeMap<_, _> =
+        let mut all: SortedMap<_, _> =
             self.entries.lock().iter().map(|(id, entry)| (id.clone(), entry.monitor.status())).collect();
         let paused = (!self.paused.is_empty()).then(|| {
             let reported =
@@ -288,7 +287,7 @@ impl Supervisor {
         for same in kinds.chunk_by(PartialEq::eq) {
             family.sample(&[("task", &same[0])], same.len());
         }
-        let mut counts: BTreeMap<_, usize> = BTreeMap::new();
+        let mut counts: SortedMap<_, usize> = SortedMap::new();
         for TaskStatus { id, problems, .. } in &statuses {
             for reported in problems {
                 *counts.entry((id.kind, &id.subject, reported.area)).or_default() += 1;

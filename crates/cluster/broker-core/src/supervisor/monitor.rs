@@ -1,12 +1,12 @@
 //! The problems of one task. Each is logged here when it appears and when it clears, so tasks need not log them.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_runtime::backoff::Backoff;
 use chronik_runtime::env::Env;
 use chronik_runtime::panics::Panic;
+use chronik_types::SortedMap;
 use parking_lot::Mutex;
 
 use super::{TaskId, TaskStatus};
@@ -42,7 +42,7 @@ pub struct Monitor {
 #[derive(Default)]
 struct State {
     /// By area, each with the elapsed time at which it began.
-    problems: BTreeMap<&'static str, (Problem, Duration)>,
+    problems: SortedMap<&'static str, (Problem, Duration)>,
     restarts: u64,
     /// The runs that have failed since the task last made progress.
     failures: u32,

@@ -4,12 +4,11 @@
 //! those that should run ([`Plan::want`]). The other marked tasks are cancelled. Unmarked tasks are not visited, so the
 //! cost depends on the size of the change, not of the cluster.
 
-use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
 
 use chronik_runtime::tasks::Tasks;
-use chronik_types::Name;
+use chronik_types::{Name, SortedSet};
 
 use super::restart::{Attempt, Supervised};
 use super::{Context, Entry, Kind, Monitor, Part, Problem, Run, Supervisor, Task, TaskId};
@@ -18,7 +17,7 @@ use super::{Context, Entry, Kind, Monitor, Part, Problem, Run, Supervisor, Task,
 pub struct Plan {
     supervisor: Arc<Supervisor>,
     /// The tasks under review that have not been wanted so far.
-    unwanted: BTreeSet<TaskId>,
+    unwanted: SortedSet<TaskId>,
     ending: Vec<Arc<Tasks>>,
     starting: Vec<(Supervised, Attempt)>,
 }
@@ -35,7 +34,7 @@ impl Task for Stateless {
 impl Plan {
     pub(crate) fn new(supervisor: &Arc<Supervisor>) -> Plan {
         let supervisor = Arc::clone(supervisor);
-        Plan { supervisor, unwanted: BTreeSet::new(), ending: Vec::new(), starting: Vec::new() }
+        Plan { supervisor, unwanted: SortedSet::new(), ending: Vec::new(), starting: Vec::new() }
     }
 
     /// Ends all tasks of a kind, except those that are wanted after this call.

@@ -3,13 +3,12 @@
 //! While a subject or a user is suspended, only the requests that [`Work::is_served_while_suspended`] names are decided,
 //! and of those only the kinds that have not panicked themselves. So a suspension bounds the number of reloads.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use chronik_runtime::owner::Party;
 use chronik_runtime::panics::Panic;
 use chronik_runtime::suspensions::{Record, Suspect, Suspensions};
-use chronik_types::{ErrorCode, Millis, Name};
+use chronik_types::{ErrorCode, Millis, Name, SortedSet};
 use parking_lot::Mutex;
 
 use super::Coordinator;
@@ -82,7 +81,7 @@ impl Containment {
     }
 
     /// Ends the suspensions that are due. Returns the subjects whose timers must not run, and when that changes next.
-    pub(super) fn review<C: Coordinator>(&self, clock: Millis) -> (BTreeSet<Name>, Option<Millis>) {
+    pub(super) fn review<C: Coordinator>(&self, clock: Millis) -> (SortedSet<Name>, Option<Millis>) {
         let mut suspensions = self.0.lock();
         suspensions.end_due(elapsed(clock));
         let stops_timers = |record: &Record| {

@@ -18,7 +18,6 @@ mod shard;
 mod shards;
 mod timeouts;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use chronik_config::BrokerConfig;
@@ -26,7 +25,7 @@ use chronik_metadata::image::MetadataImage;
 use chronik_replica::partition::Partition;
 use chronik_runtime::env::Env;
 use chronik_runtime::pending_reply::{PendingReply, Responder};
-use chronik_types::{ErrorCode, Millis, Name, PartitionIndex, TopicId};
+use chronik_types::{ErrorCode, Millis, Name, PartitionIndex, SortedSet, TopicId};
 
 use crate::ledger::{Ledger, Log};
 use crate::machine::{Machine, State};
@@ -78,11 +77,11 @@ pub trait Coordinator: Send + Sized + 'static {
         batch_bytes_max: usize,
         machine: Machine<Self::State>,
         log: Log,
-        suspended: BTreeSet<Name>,
+        suspended: SortedSet<Name>,
         at: &EventContext<'_>,
     ) -> Self;
     /// Resumes the subjects that are no longer `suspended`. A subject is only ever suspended by [`Coordinator::lead`].
-    fn resume(&mut self, _at: &EventContext<'_>, _suspended: BTreeSet<Name>) {}
+    fn resume(&mut self, _at: &EventContext<'_>, _suspended: SortedSet<Name>) {}
     /// Whether it has any state of the subject.
     fn has(&self, subject: &Name) -> bool;
     /// Says what kind of work a request is, and for whom.

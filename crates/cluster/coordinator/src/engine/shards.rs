@@ -2,7 +2,7 @@
 //! applies them in order, so that reconcile never waits.
 
 use std::any::Any;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -10,7 +10,9 @@ use std::task::Poll;
 
 use chronik_runtime::backoff::Backoff;
 use chronik_runtime::suspensions::{Record, Suspect};
-use chronik_types::{ErrorCode, LeaderEpoch, Millis, Name, PartitionIndex, TopicId, TopicPartition};
+use chronik_types::{
+    ErrorCode, LeaderEpoch, Millis, Name, PartitionIndex, SortedMap, TopicId, TopicPartition,
+};
 use futures_util::task::AtomicWaker;
 use parking_lot::{Mutex, RwLock};
 
@@ -149,7 +151,7 @@ impl Engine {
 
 /// The shards of one coordinator on this broker.
 pub struct Shards<C: Coordinator> {
-    shards: RwLock<BTreeMap<PartitionIndex, Arc<Shard<C>>>>,
+    shards: RwLock<SortedMap<PartitionIndex, Arc<Shard<C>>>>,
     orders: Orders,
     tasks: Arc<Tasks>,
 }

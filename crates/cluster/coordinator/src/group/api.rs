@@ -3,13 +3,14 @@
 //! They are the protocol's own messages. A request concerns one group: the broker splits requests that name several,
 //! checks ACLs, and resolves topics, so that each topic of an offset commit exists and has both its name and its id.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Deref;
 use std::sync::Arc;
 
 use chronik_replica::partition::Verification;
-use chronik_types::{ErrorCode, LeaderEpoch, Name, Offset, PartitionIndex, TopicId, TopicPartition};
+use chronik_types::{
+    ErrorCode, LeaderEpoch, Name, Offset, PartitionIndex, SortedMap, TopicId, TopicPartition,
+};
 use chronik_wire::messages::list_groups_response::ListedGroup;
 use chronik_wire::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use chronik_wire::messages::offset_fetch_response::OffsetFetchResponseTopics;
@@ -223,7 +224,7 @@ pub struct OffsetFetch {
 pub struct CopyOffsets {
     pub group_id: Name,
     /// `None` deletes an offset.
-    pub offsets: BTreeMap<TopicPartition, Option<CopiedOffset>>,
+    pub offsets: SortedMap<TopicPartition, Option<CopiedOffset>>,
     /// Whether the group's first member has come. Its offsets then become its own.
     pub is_last: bool,
 }
@@ -242,7 +243,7 @@ pub struct CopyShareOffsets(pub AlterShareGroupOffsetsRequest);
 
 /// The ends of mirrored partitions, after a recovery may have truncated them.
 #[derive(Clone, Debug)]
-pub struct RewindOffsets(pub Arc<BTreeMap<TopicPartition, Offset>>);
+pub struct RewindOffsets(pub Arc<SortedMap<TopicPartition, Offset>>);
 
 /// One group of DeleteGroups (42).
 #[derive(Clone, Debug)]

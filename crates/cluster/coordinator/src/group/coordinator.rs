@@ -1,12 +1,11 @@
 //! Implements the engine's `Coordinator` trait for groups.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use chronik_config::{BrokerConfig, GroupConfig};
 use chronik_replica::partition::Partition;
 use chronik_runtime::pending_reply::Responder;
-use chronik_types::{ErrorCode, Millis, Name, TopicId};
+use chronik_types::{ErrorCode, Millis, Name, SortedSet, TopicId};
 
 use super::{
     AssignmentJob, GroupReply, GroupRequest, GroupShard, GroupState, OffsetCommit, ShareJob, limits,
@@ -47,13 +46,13 @@ impl Coordinator for Groups {
         batch_bytes_max: usize,
         machine: Machine<GroupState>,
         log: Log,
-        suspended: BTreeSet<Name>,
+        suspended: SortedSet<Name>,
         at: &EventContext<'_>,
     ) -> Self {
         GroupShard::new(options(config, batch_bytes_max), machine, log, suspended, at)
     }
 
-    fn resume(&mut self, at: &EventContext<'_>, suspended: BTreeSet<Name>) {
+    fn resume(&mut self, at: &EventContext<'_>, suspended: SortedSet<Name>) {
         self.resume(at, suspended);
     }
 

@@ -1,8 +1,6 @@
 //! The kinds of groups, which share one namespace. Every command asks [`GroupShard::existing`] what an id stands for.
 
-use std::collections::BTreeSet;
-
-use chronik_types::{ErrorCode, Name};
+use chronik_types::{ErrorCode, Name, SortedSet};
 use chronik_wire::messages::offset_fetch_request::OffsetFetchRequestGroup;
 
 use super::api::{GroupError, OffsetCommit};
@@ -191,7 +189,7 @@ impl<T> GroupShard<T> {
     }
 
     /// The ids of all groups.
-    pub(in crate::group) fn group_ids(&self) -> BTreeSet<Name> {
+    pub(in crate::group) fn group_ids(&self) -> SortedSet<Name> {
         let state = self.state();
         let modern = state.modern_groups().into_iter().map(|(name, _)| name);
         modern

@@ -1,11 +1,9 @@
 //! The share coordinator of one partition, as the engine runs it: calls, deleted topics, and the two timers that keep
 //! the log short.
 
-use std::collections::BTreeSet;
-
 use chronik_config::{BrokerConfig, ShareStateConfig};
 use chronik_types::share::SharePartitionKey;
-use chronik_types::{ErrorCode, Millis, Name, Offset, PartitionIndex, TopicId};
+use chronik_types::{ErrorCode, Millis, Name, Offset, PartitionIndex, SortedSet, TopicId};
 
 use super::decide::Context;
 use super::state::{Change, ShareState, Snapshot, bytes_max};
@@ -93,7 +91,7 @@ impl Coordinator for ShareStates {
         batch_bytes_max: usize,
         machine: Machine<ShareState>,
         log: Log,
-        _suspended: BTreeSet<Name>,
+        _suspended: SortedSet<Name>,
         at: &EventContext<'_>,
     ) -> Self {
         let options = config.shares.state;
@@ -162,7 +160,7 @@ impl Coordinator for ShareStates {
 
     fn topics_deleted(&mut self, topics: &[(TopicId, Name)]) {
         if !topics.is_empty() {
-            let deleted: BTreeSet<TopicId> = topics.iter().map(|(id, _)| *id).collect();
+            let deleted: SortedSet<TopicId> = topics.iter().map(|(id, _)| *id).collect();
             self.delete(|topic| deleted.contains(&topic));
         }
     }

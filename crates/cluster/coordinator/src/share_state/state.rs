@@ -1,12 +1,10 @@
 //! The state that the records of `__share_group_state` add up to, and its conversion to and from them.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use chronik_records::internal::share_state::{Record, SnapshotValue, StoredBatch, UpdateValue};
 use chronik_types::codec::DecodeError;
 use chronik_types::share::{DeliveryState, SharePartitionKey, StateBatch};
-use chronik_types::{LeaderEpoch, Millis, Offset};
+use chronik_types::{LeaderEpoch, Millis, Offset, SortedMap};
 
 use super::combine::{combine, combine_into};
 use crate::Encoded;
@@ -59,7 +57,7 @@ pub enum Change {
 /// The share partitions of one partition of the topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ShareState {
-    pub partitions: BTreeMap<SharePartitionKey, Snapshot>,
+    pub partitions: SortedMap<SharePartitionKey, Snapshot>,
 }
 
 impl Snapshot {

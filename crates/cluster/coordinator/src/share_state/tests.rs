@@ -1,13 +1,11 @@
 //! Tests of one shard. After every step, replaying its log from the pruned start must give the same state.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 use chronik_config::{BrokerConfig, Layers};
 use chronik_runtime::pending_reply::{PendingReply, Responder};
 use chronik_types::share::DeliveryState::{Acknowledged, Archived, Archiving, Available};
 use chronik_types::share::{DeliveryState, SharePartitionKey, StateBatch};
-use chronik_types::{ErrorCode, LeaderEpoch, Millis, Name, Offset, PartitionIndex, TopicId};
+use chronik_types::{ErrorCode, LeaderEpoch, Millis, Name, Offset, PartitionIndex, SortedSet, TopicId};
 use proptest::prelude::*;
 
 use super::*;
@@ -65,7 +63,7 @@ fn lead(machine: Machine<ShareState>, end: usize, now: Millis) -> ShareStates {
         1000,
         machine,
         Log { epoch: LeaderEpoch(1), end, committed: end },
-        BTreeSet::new(),
+        SortedSet::new(),
         &at,
     )
 }

@@ -1,11 +1,9 @@
 //! Implements the engine's `Coordinator` trait for transactions. They keep their deleted partitions, which need no
 //! marker, and their timeouts run on while writes are blocked.
 
-use std::collections::BTreeSet;
-
 use chronik_config::BrokerConfig;
 use chronik_runtime::pending_reply::Responder;
-use chronik_types::{ErrorCode, Millis, Name};
+use chronik_types::{ErrorCode, Millis, Name, SortedSet};
 
 use super::{Markers, TransactionReply, TransactionRequest, TransactionState, Transactions};
 use crate::engine::{Coordinator, Settings, Token, Work};
@@ -36,7 +34,7 @@ impl Coordinator for TransactionShard {
         batch_bytes_max: usize,
         machine: Machine<TransactionState>,
         log: Log,
-        suspended: BTreeSet<Name>,
+        suspended: SortedSet<Name>,
         at: &EventContext<'_>,
     ) -> Self {
         let mut shard = Transactions::new(config.transactions.clone(), batch_bytes_max, machine, log, at);
@@ -44,7 +42,7 @@ impl Coordinator for TransactionShard {
         shard
     }
 
-    fn resume(&mut self, _: &EventContext<'_>, suspended: BTreeSet<Name>) {
+    fn resume(&mut self, _: &EventContext<'_>, suspended: SortedSet<Name>) {
         self.suspended = suspended;
     }
 

@@ -4,10 +4,8 @@
 //! producer is *interrupted*: it can only abort, and then goes on with a producer id of this cluster. So no transaction
 //! has a part in each cluster.
 
-use std::collections::BTreeSet;
-
 use chronik_config::{MirrorState, MirroredTopic};
-use chronik_types::{ErrorCode, Millis, ProducerEpoch};
+use chronik_types::{ErrorCode, Millis, ProducerEpoch, SortedSet};
 
 use super::requests::{EndTransaction, Import, TransactionReply, TransactionRequest};
 use super::shard::Transactions;
@@ -41,7 +39,7 @@ impl<T> Transactions<T> {
             next_id: NO_ID,
             timeout_ms: i64::from(request.timeout_ms).min(self.options.timeout_max_ms).max(1) as i32,
             status,
-            partitions: BTreeSet::new(),
+            partitions: SortedSet::new(),
             updated: at.now,
             started: Millis::NONE,
             client_version: IMPORTED_VERSION,

@@ -7,9 +7,7 @@
 //!
 //! A producer id that was imported, or is below the cluster's minimum, is replaced by a new one.
 
-use std::collections::BTreeSet;
-
-use chronik_types::{ErrorCode, Millis, ProducerEpoch, ProducerId};
+use chronik_types::{ErrorCode, Millis, ProducerEpoch, ProducerId, SortedSet};
 
 use super::import::was_aborted;
 use super::requests::{InitProducerId, TransactionReply, TransactionRequest};
@@ -85,7 +83,7 @@ impl<T> Transactions<T> {
             next_id: NO_ID,
             timeout_ms: request.timeout_ms,
             status: Status::Empty,
-            partitions: BTreeSet::new(),
+            partitions: SortedSet::new(),
             updated: at.now,
             started: Millis::NONE,
             client_version: 0,

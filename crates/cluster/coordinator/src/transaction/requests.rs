@@ -1,8 +1,6 @@
 //! The transaction coordinator's requests and replies.
 
-use std::collections::BTreeSet;
-
-use chronik_types::{ErrorCode, Millis, Name, ProducerId, TopicPartition};
+use chronik_types::{ErrorCode, Millis, Name, ProducerId, SortedSet, TopicPartition};
 
 use super::state::{Status, Transaction};
 use crate::machine::Producer;
@@ -66,7 +64,7 @@ pub struct EndTransaction {
 #[derive(Clone, Debug, Default)]
 pub struct List {
     /// Only transactions in these states; `None` matches all.
-    pub statuses: Option<BTreeSet<Status>>,
+    pub statuses: Option<SortedSet<Status>>,
     /// Only transactions that started more than this long ago (v1). Ids in the Empty state always match.
     pub older_than_ms: Option<i64>,
 }

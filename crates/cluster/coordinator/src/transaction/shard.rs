@@ -1,10 +1,10 @@
 //! The transaction shard on a partition's leader: its ledger, plus the state that Kafka keeps only in memory.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use chronik_config::TransactionConfig;
 use chronik_runtime::panics;
-use chronik_types::{ErrorCode, Millis, Name, Offset, ProducerEpoch};
+use chronik_types::{ErrorCode, Millis, Name, Offset, ProducerEpoch, SortedMap, SortedSet};
 
 use super::requests::{Describe, Inclusion, Markers, TransactionReply, TransactionRequest};
 use super::state::{Change, NO_ID, Status, Transaction, TransactionState};
@@ -27,7 +27,7 @@ pub struct Transactions<T> {
     pub(super) batch_bytes_max: usize,
     pub(super) ledger: Ledger<TransactionState, T, TransactionReply>,
     /// The previous epoch of each transactional id, used to recognize retries.
-    pub(super) former_epochs: BTreeMap<Name, ProducerEpoch>,
+    pub(super) former_epochs: SortedMap<Name, ProducerEpoch>,
     /// Prepared transactions, each with the offset that must be committed before its markers are sent.
     prepared: VecDeque<(Offset, Name)>,
     /// Requests that wait for a transaction's end.
@@ -36,7 +36,7 @@ pub struct Transactions<T> {
     next_timeout_check: Millis,
     next_expiry: Millis,
     /// The ids whose transactions do not time out for now, because aborting them has panicked.
-    pub(super) suspended: BTreeSet<Name>,
+    pub(super) suspended: SortedSet<Name>,
 }
 
 impl<T> Transactions<T> {
@@ -54,12 +54,12 @@ impl<T> Transactions<T> {
             options,
             batch_bytes_max,
             ledger: Ledger::new(machine, log),
-            former_epochs: BTreeMap::new(),
+            former_epochs: SortedMap::new(),
             prepared,
             parked: WaitingRequests::new(),
             next_timeout_check: Millis(0),
             next_expiry: Millis(0),
-            suspended: BTreeSet::new(),
+            suspended: SortedSet::new(),
         };
         shard.next_timeout_check = after(at, shard.options.timeout_check_interval_ms);
         shard.next_expiry = after(at, shard.options.expiration_check_interval_ms);
@@ -254,7 +254,7 @@ impl<T> Transactions<T> {
             is_idle && at.now.0.saturating_sub(transaction.updated.0) >= self.options.id_expiration_ms
         };
         let unused = self.state().iter().filter(|(_, transaction)| is_unused(transaction));
-        let unused: BTreeSet<Name> = unused.take(FORGOTTEN_MAX).map(|(id, _)| id.clone()).collect();
+        let unused: SortedSet<Name> = unused.take(FORGOTTEN_MAX).map(|(id, _)| id.clone()).collect();
         let has_more = unused.len() == FORGOTTEN_MAX;
         for id in unused {
             debug_assert!(!self.is_ending(&id), "an id is kept until its markers are written");
@@ -276,7 +276,7 @@ pub(super) fn idle(of: &Transaction, timeout_ms: i32, now: Millis) -> Transactio
         next_id: NO_ID,
         timeout_ms,
         status: Status::Empty,
-        partitions: BTreeSet::new(),
+        partitions: SortedSet::new(),
         updated: now,
         started: Millis::NONE,
         ..of.clone()

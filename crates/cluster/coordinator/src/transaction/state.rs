@@ -1,12 +1,11 @@
 //! The replicated state of transactions, and its records in `__transaction_state`.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use bytes::Bytes;
 pub use chronik_records::internal::transaction::Status;
 use chronik_records::internal::transaction::{Record, Topic, TransactionLogValue};
 use chronik_types::codec::DecodeError;
 use chronik_types::{Millis, Name, ProducerEpoch, ProducerId, TopicPartition};
+use chronik_types::{SortedMap, SortedSet};
 
 use crate::Encoded;
 use crate::machine::{Producer, State};
@@ -26,7 +25,7 @@ pub struct Transaction {
     /// The transaction's state.
     pub status: Status,
     /// The partitions that were added to the transaction.
-    pub partitions: BTreeSet<TopicPartition>,
+    pub partitions: SortedSet<TopicPartition>,
     /// The time of the last update.
     pub updated: Millis,
     /// When the transaction began; -1 if it has not.
@@ -58,7 +57,7 @@ impl Transaction {
             previous_id: self.producer.id,
             next_id: NO_ID,
             status,
-            partitions: BTreeSet::new(),
+            partitions: SortedSet::new(),
             updated: now,
             ..self.clone()
         }
@@ -88,7 +87,7 @@ pub struct Change {
 /// The transactional ids of a partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TransactionState {
-    transactions: BTreeMap<Name, Transaction>,
+    transactions: SortedMap<Name, Transaction>,
 }
 
 impl TransactionState {

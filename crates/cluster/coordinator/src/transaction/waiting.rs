@@ -4,9 +4,9 @@
 //! producer's requests: librdkafka aborts a transaction that it has just begun without waiting for the first response.
 //! The abort then hits the previous transaction, which is a fatal error for the client.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
-use chronik_types::{Millis, Name};
+use chronik_types::{Millis, Name, SortedMap};
 
 use super::requests::{Inclusion, TransactionRequest};
 
@@ -16,7 +16,7 @@ const WAIT_MAX_MS: i64 = 5000;
 
 /// Requests that wait, by transactional id.
 pub(super) struct WaitingRequests<T> {
-    waiting: BTreeMap<Name, Waiting<T>>,
+    waiting: SortedMap<Name, Waiting<T>>,
     /// The deadline of each id's parked requests, in order. Entries for requests that were already served are ignored.
     deadlines: VecDeque<(Millis, Name)>,
     /// The longest wait; 0 disables parking.
@@ -31,7 +31,7 @@ struct Waiting<T> {
 
 impl<T> WaitingRequests<T> {
     pub(super) fn new() -> Self {
-        WaitingRequests { waiting: BTreeMap::new(), deadlines: VecDeque::new(), wait_max_ms: WAIT_MAX_MS }
+        WaitingRequests { waiting: SortedMap::new(), deadlines: VecDeque::new(), wait_max_ms: WAIT_MAX_MS }
     }
 
     pub(super) fn push(&mut self, id: Name, until: Millis, request: TransactionRequest, token: T) {

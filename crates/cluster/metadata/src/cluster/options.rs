@@ -1,7 +1,7 @@
 //! The controller's own settings that its decisions depend on. Only the resulting records are logged, so nodes with
 //! different settings still reach the same state.
 
-use std::collections::BTreeMap;
+use chronik_types::SortedMap;
 
 /// The configuration of the cluster machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -14,7 +14,7 @@ pub struct ClusterOptions {
     pub default_replication_factor: i16,
     /// Everything the node was started with (file, environment, command line), as text by key: the layer below the
     /// dynamic configuration when a change is validated.
-    pub file: BTreeMap<String, String>,
+    pub file: SortedMap<String, String>,
     /// `broker.session.timeout.ms`.
     pub session_timeout_ms: i64,
     /// The most partitions that one step of a broker event changes; at least 1.
@@ -29,7 +29,7 @@ impl Default for ClusterOptions {
             cluster_id: String::new(),
             num_partitions: 1,
             default_replication_factor: 1,
-            file: BTreeMap::new(),
+            file: SortedMap::new(),
             session_timeout_ms: 9000,
             step_partitions: super::STEP_PARTITIONS,
             ignores_case: false,

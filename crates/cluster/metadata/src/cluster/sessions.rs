@@ -13,9 +13,7 @@
 //! would count as having outlived it, and after an outage the survivors would wait for one that never led. The roll call
 //! only decides who is fenced together, so no record depends on its timing.
 
-use std::collections::BTreeMap;
-
-use chronik_types::{BrokerEpoch, Millis, NodeId, Offset};
+use chronik_types::{BrokerEpoch, Millis, NodeId, Offset, SortedMap};
 
 use super::ClusterState;
 
@@ -37,7 +35,7 @@ struct Session {
 #[derive(Clone, Debug)]
 pub struct Sessions {
     timeout_ms: i64,
-    brokers: BTreeMap<NodeId, Session>,
+    brokers: SortedMap<NodeId, Session>,
     is_calling_roll: bool,
 }
 
@@ -45,7 +43,7 @@ impl Sessions {
     /// Creates a new controller's sessions: a fresh one for each unfenced broker. `timeout_ms` is
     /// `broker.session.timeout.ms`.
     pub fn start(state: &ClusterState, timeout_ms: i64, now: Millis) -> Self {
-        let mut sessions = Sessions { timeout_ms, brokers: BTreeMap::new(), is_calling_roll: false };
+        let mut sessions = Sessions { timeout_ms, brokers: SortedMap::new(), is_calling_roll: false };
         for broker in state.brokers().filter(|broker| !broker.fenced) {
             sessions.heard(broker.id, broker.epoch, Offset::NONE, now);
         }

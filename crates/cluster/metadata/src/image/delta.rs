@@ -1,8 +1,6 @@
 //! What is different between two images, collected from the changes in between.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use chronik_types::{NodeId, TopicId};
+use chronik_types::{NodeId, SortedMap, SortedSet, TopicId};
 
 use crate::cluster::{ClusterState, ConfigResource, PartitionSet, ResourceKind};
 use crate::records::{Change, Name, Record};
@@ -14,14 +12,14 @@ pub struct ImageDelta {
     /// Partitions that were created or changed, and still exist.
     pub partitions: PartitionSet,
     /// Topics that were created, and still exist.
-    pub topics_created: BTreeSet<TopicId>,
+    pub topics_created: SortedSet<TopicId>,
     /// Topics that were deleted, with their names. Includes those that were also created within this delta, whose logs
     /// may remain from an earlier run of the node.
-    pub topics_removed: BTreeMap<TopicId, Name>,
+    pub topics_removed: SortedMap<TopicId, Name>,
     /// Resources whose configuration changed. A removed topic may be missing from this set.
-    pub configs: BTreeSet<ConfigResource>,
+    pub configs: SortedSet<ConfigResource>,
     /// Brokers whose registration changed or was removed.
-    pub brokers: BTreeSet<NodeId>,
+    pub brokers: SortedSet<NodeId>,
     /// Whether a feature's level changed.
     pub features: bool,
     /// Whether a controller's registration changed.
@@ -36,7 +34,7 @@ pub struct ImageDelta {
     pub unknown: bool,
     /// Topics that were created, or got new partitions or other replicas. This field and the next serve
     /// [`super::RecentChanges`], and are set only from records.
-    pub(super) layouts: BTreeSet<TopicId>,
+    pub(super) layouts: SortedSet<TopicId>,
     /// Whether a broker's rack changed.
     pub(super) racks: bool,
 }

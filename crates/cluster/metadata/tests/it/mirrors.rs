@@ -384,7 +384,7 @@ fn a_new_field_is_ignored_and_a_new_version_keeps_the_topic_read_only() {
     let value = "version=1&mirror=old&state=moved&source_id=AAAAAAAAAAAAAAAAAAAAAA&id_from_cluster=a%26b&from=1\
                  &began_late=true&since=2&failback=3&accepts_gaps_until=4&first_own_epoch=5&max_message_bytes=6";
     let read = |value: &str| {
-        MirroredTopic::of(&std::collections::BTreeMap::from([(MirroredTopic::KEY, value)])).unwrap()
+        MirroredTopic::of(&chronik_types::SortedMap::from([(MirroredTopic::KEY, value)])).unwrap()
     };
     assert_eq!(read(value).failback, Some(Millis(3)));
     assert_eq!(read(&format!("{value}&added=1")).encode(), value);

@@ -43,7 +43,7 @@ fn every_kind_and_version_is_covered() {
         };
         assert!(golden(RANDOM).any(|line| is_newest(&line)), "{}", record.name());
     }
-    let kinds: std::collections::BTreeSet<_> = golden(RANDOM).map(|(kind, _, _)| kind).collect();
+    let kinds: chronik_types::SortedSet<_> = golden(RANDOM).map(|(kind, _, _)| kind).collect();
     assert_eq!(kinds.len(), RECORD_TYPES.len());
 }
 

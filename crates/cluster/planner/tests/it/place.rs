@@ -1,9 +1,7 @@
 //! The placing of new partitions.
 
-use std::collections::BTreeSet;
-
 use chronik_planner::*;
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedSet};
 use proptest::prelude::*;
 
 use crate::support::{GIB, Random, brokers, placed};
@@ -91,9 +89,9 @@ proptest! {
         let broker = |id: &NodeId| &brokers[id.0 as usize - 1];
         for replicas in placed(&brokers, partitions, factor, random) {
             prop_assert_eq!(broker(&replicas[0]).state, State::Open);
-            prop_assert_eq!([replicas.len(), BTreeSet::from_iter(&replicas).len()], [factor as usize; 2]);
-            let used: BTreeSet<_> = replicas.iter().map(|id| &broker(id).rack).collect();
-            prop_assert_eq!(used.len(), racks.chars().collect::<BTreeSet<_>>().len().min(replicas.len()));
+            prop_assert_eq!([replicas.len(), SortedSet::from_iter(&replicas).len()], [factor as usize; 2]);
+            let used: SortedSet<_> = replicas.iter().map(|id| &broker(id).rack).collect();
+            prop_assert_eq!(used.len(), racks.chars().collect::<SortedSet<_>>().len().min(replicas.len()));
         }
     }
 

@@ -1,9 +1,7 @@
 //! What holds for the plans of random clusters: the limits, coming to rest, and the distance from the optimum.
 
-use std::collections::BTreeSet;
-
 use chronik_planner::*;
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedSet};
 use proptest::prelude::*;
 
 use crate::solver::compare;
@@ -56,18 +54,18 @@ fn troubled(racks: &str, random: &mut Random) -> Cluster {
 fn assert_limits(cluster: &Cluster, plan: &Plan) {
     let broker = |id: &NodeId| &cluster.brokers[id.0 as usize - 1];
     let racks = |replicas: &Replicas| {
-        replicas.iter().filter_map(|id| broker(id).rack.as_ref()).collect::<BTreeSet<_>>().len()
+        replicas.iter().filter_map(|id| broker(id).rack.as_ref()).collect::<SortedSet<_>>().len()
     };
     let is_open = |one: &Broker| one.state == State::Open;
     let mut arriving = vec![0; cluster.brokers.len()];
-    let mut moved = BTreeSet::new();
+    let mut moved = SortedSet::new();
     assert!(plan.moves.is_sorted_by_key(Move::copies), "leaderships move first");
     for one in &plan.moves {
         let topic = cluster.topics.iter().find(|topic| topic.name == one.topic).unwrap();
         let partition = &topic.partitions[one.index.0 as usize];
         let drained = || one.from.iter().map(broker).filter(|old| old.state == State::Draining);
         assert!(moved.insert((&one.topic, one.index)) && one.from != one.to, "{one:?}");
-        assert_eq!([one.to.len(), BTreeSet::from_iter(&one.to).len()], [one.from.len(); 2]);
+        assert_eq!([one.to.len(), SortedSet::from_iter(&one.to).len()], [one.from.len(); 2]);
         assert!(partition.leader.is_some() && one.added().all(|id| is_open(broker(&id))), "{one:?}");
         assert!(drained().count() > 0 || !(topic.is_excluded || partition.is_moving), "{one:?}");
         let closes_rack =

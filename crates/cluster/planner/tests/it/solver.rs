@@ -4,9 +4,9 @@
 //! be cheaper than the best so far, or if the same loads were reached before at no higher cost.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_planner::*;
+use chronik_types::{SortedMap, SortedSet};
 
 use crate::support::{GIB, MIB};
 
@@ -23,7 +23,7 @@ struct Search<'a> {
     choices: &'a [Choice],
     limit: u16,
     best: u64,
-    seen: BTreeMap<(usize, Loads), u64>,
+    seen: SortedMap<(usize, Loads), u64>,
 }
 
 impl Search<'_> {
@@ -51,7 +51,7 @@ impl Search<'_> {
 /// Returns the lowest cost up to `most` of an assignment that keeps every broker within `limit`.
 fn cheapest(choices: &mut [Choice], limit: u16, most: u64) -> Option<u64> {
     choices.sort_by_key(|choice| Reverse(choice.load));
-    let mut search = Search { choices, limit, best: most + 1, seen: BTreeMap::new() };
+    let mut search = Search { choices, limit, best: most + 1, seen: SortedMap::new() };
     search.visit(0, Loads::default(), 0);
     (search.best <= most).then_some(search.best)
 }
@@ -70,7 +70,7 @@ fn replica_sets(cluster: &Cluster, partition: &Partition) -> Choice {
     let count = cluster.brokers.len();
     let present: Vec<usize> = partition.replicas.iter().map(|id| id.0 as usize - 1).collect();
     let racks =
-        |set: &[usize]| set.iter().map(|at| &cluster.brokers[*at].rack).collect::<BTreeSet<_>>().len();
+        |set: &[usize]| set.iter().map(|at| &cluster.brokers[*at].rack).collect::<SortedSet<_>>().len();
     let sets =
         (0..1_u32 << count).map(|bits| (0..count).filter(|at| bits >> at & 1 == 1).collect::<Vec<_>>());
     let allowed = sets.filter(|set| set.len() == present.len() && racks(set) >= racks(&present));

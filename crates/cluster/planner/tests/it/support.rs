@@ -1,9 +1,7 @@
 //! Builds clusters, and carries plans out on them.
 
-use std::collections::BTreeMap;
-
 use chronik_planner::*;
-use chronik_types::{NodeId, PartitionIndex, TopicId};
+use chronik_types::{NodeId, PartitionIndex, SortedMap, TopicId};
 
 pub(crate) const MIB: u64 = 1 << 20;
 pub(crate) const GIB: u64 = 1 << 30;
@@ -74,7 +72,7 @@ pub(crate) fn skewed(racks: &str, partitions: i32, factor: i16, random: &mut Ran
 }
 
 pub(crate) fn carry_out(cluster: &mut Cluster, moves: &[Move]) {
-    let mut topics: BTreeMap<_, _> =
+    let mut topics: SortedMap<_, _> =
         cluster.topics.iter_mut().map(|topic| (topic.name.clone(), topic)).collect();
     for one in moves {
         let partition = &mut topics.get_mut(&one.topic).unwrap().partitions[one.index.0 as usize];

@@ -4,20 +4,19 @@
 //! be opened. It is looked at with each of the broker's reports, outside the quorum's lock. The broker's partitions are
 //! visited only while some are out of sync, or one of several volumes is filling.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronik_calls::balance::{DiskHealth, Report, Volumes};
 use chronik_metadata::cluster::{ClusterState, Partition, PartitionKey, UNAVAILABLE_DIRECTORY};
 use chronik_metadata::planner::Disk;
-use chronik_types::{NodeId, uuid_from_text};
+use chronik_types::{NodeId, SortedMap, uuid_from_text};
 
 /// What was found at a broker's last report.
 #[derive(Default)]
 pub(super) struct BrokerDisks {
     pub(super) health: DiskHealth,
     /// When each offline replica was first seen to be so.
-    offline_since: BTreeMap<PartitionKey, Duration>,
+    offline_since: SortedMap<PartitionKey, Duration>,
     /// The number of its volumes that are filling.
     filling: usize,
     /// Whether a replica is lost, or a volume is filling, that was not at the report before.
@@ -49,7 +48,7 @@ impl BrokerDisks {
         now: Duration,
     ) -> BrokerDisks {
         let id = report.broker;
-        let mut offline_since = BTreeMap::new();
+        let mut offline_since = SortedMap::new();
         if state.load_of(id).lagging > 0 {
             for (topic, index, partition) in state.partitions_of(id) {
                 if partition.has_leader() && is_offline(state, partition, id) {
@@ -75,13 +74,13 @@ fn replicas_of_filling(
     state: &ClusterState,
     id: NodeId,
     volumes: &Volumes,
-) -> BTreeMap<usize, Vec<PartitionKey>> {
+) -> SortedMap<usize, Vec<PartitionKey>> {
     let all = volumes.online.iter().enumerate();
     let filling = all.filter(|(_, it)| Disk::new(it.total_bytes, it.free_bytes).is_filling());
-    let mut replicas = BTreeMap::<usize, Vec<PartitionKey>>::new();
+    let mut replicas = SortedMap::<usize, Vec<PartitionKey>>::new();
     let fullest = filling.clone().min_by_key(|(_, volume)| volume.free_bytes);
     let Some((fullest, _)) = fullest.filter(|_| volumes.online.len() > 1) else { return replicas };
-    let mut positions = BTreeMap::from([(UNAVAILABLE_DIRECTORY, fullest)]);
+    let mut positions = SortedMap::from([(UNAVAILABLE_DIRECTORY, fullest)]);
     for (at, volume) in filling {
         positions.extend(volume.directory_ids.iter().filter_map(|text| Some((uuid_from_text(text)?, at))));
     }

@@ -3,14 +3,13 @@
 //! Time is divided into slots of one report interval. A partition's bytes are added up by slot, whichever broker reports
 //! them, so a change of leader loses nothing. Its rate is that of the median slot, which a burst does not raise.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
 use chronik_calls::balance::{Disks, Load, PartitionLoad, Report};
 use chronik_config::BalanceConfig;
 use chronik_metadata::cluster::{ClusterState, PartitionKey};
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedMap};
 
 /// The slots that are kept. Reports for the last two are still to come.
 const SLOTS: u64 = BalanceConfig::REPORTS_PER_WINDOW as u64 + 1;
@@ -69,10 +68,10 @@ struct Reporter {
 pub(super) struct History {
     began: Duration,
     interval: Duration,
-    brokers: BTreeMap<NodeId, Reporter>,
-    sizes: BTreeMap<PartitionKey, u64>,
+    brokers: SortedMap<NodeId, Reporter>,
+    sizes: SortedMap<PartitionKey, u64>,
     /// Only the partitions that clients have used during the window.
-    traffic: BTreeMap<PartitionKey, Traffic>,
+    traffic: SortedMap<PartitionKey, Traffic>,
     /// The last slot for which [`History::traffic_if_due`] has returned a load.
     published: Option<u64>,
 }
@@ -82,9 +81,9 @@ impl History {
         History {
             began: now,
             interval,
-            brokers: BTreeMap::new(),
-            sizes: BTreeMap::new(),
-            traffic: BTreeMap::new(),
+            brokers: SortedMap::new(),
+            sizes: SortedMap::new(),
+            traffic: SortedMap::new(),
             published: None,
         }
     }

@@ -11,7 +11,6 @@ mod outages;
 mod plan;
 mod price;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,7 +21,7 @@ use chronik_metadata::records::Change;
 use chronik_runtime::metrics::{Page, write_all};
 use chronik_runtime::owner::Owner;
 use chronik_runtime::{blocking, heavy};
-use chronik_types::{ErrorCode, NodeId};
+use chronik_types::{ErrorCode, NodeId, SortedMap, SortedSet};
 use parking_lot::Mutex;
 
 use crate::control::ActiveController;
@@ -49,7 +48,7 @@ struct Situation {
     /// Whether replicas are made again and disks are relieved, even if there is an obstacle to all other moves.
     may_repair: bool,
     /// The brokers whose replicas are made again.
-    given_up: BTreeSet<NodeId>,
+    given_up: SortedSet<NodeId>,
     obstacle: Option<Obstacle>,
 }
 
@@ -61,8 +60,8 @@ pub(crate) struct Balancer {
     measured_since: Duration,
     outages: Outages,
     /// What the brokers with several log directories have last said of them, each in some broker epoch.
-    volumes: BTreeMap<NodeId, (i64, Volumes)>,
-    disks: BTreeMap<NodeId, Arc<BrokerDisks>>,
+    volumes: SortedMap<NodeId, (i64, Volumes)>,
+    disks: SortedMap<NodeId, Arc<BrokerDisks>>,
     /// Whether a disk needs a repair that the present plan does not know of.
     has_new_damage: bool,
     price: Price,
@@ -90,8 +89,8 @@ impl Balancer {
             measured_since: now,
             config,
             outages,
-            volumes: BTreeMap::new(),
-            disks: BTreeMap::new(),
+            volumes: SortedMap::new(),
+            disks: SortedMap::new(),
             has_new_damage: false,
             price: Price::default(),
             defers_copies: false,
@@ -389,7 +388,7 @@ impl Quorum {
     ///
     /// # Errors
     /// `NOT_CONTROLLER`.
-    pub fn describe_disk_health(&self) -> Result<BTreeMap<NodeId, DiskHealth>, ErrorCode> {
+    pub fn describe_disk_health(&self) -> Result<SortedMap<NodeId, DiskHealth>, ErrorCode> {
         let all = self.with_balancer(|balancer, _| balancer.disks.clone())?;
         Ok(all.into_iter().map(|(id, disks)| (id, disks.health.clone())).collect())
     }

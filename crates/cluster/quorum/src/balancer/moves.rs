@@ -1,6 +1,6 @@
 //! Carries out a plan, a few steps at a time, and watches the copies that are under way.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use chronik_calls::balance::{Load, Move};
@@ -10,7 +10,7 @@ use chronik_metadata::cluster::{
 };
 use chronik_metadata::planner::Reason;
 use chronik_runtime::metrics::{Counter, Gauge};
-use chronik_types::{Name, NodeId};
+use chronik_types::{Name, NodeId, SortedMap};
 
 use super::disks::is_offline;
 
@@ -86,7 +86,7 @@ fn has_room(load: &Load, broker: NodeId, bytes: u64) -> bool {
 
 /// The bytes that each broker is copying, as a leader or as a target.
 #[derive(Default)]
-struct InFlight(BTreeMap<NodeId, u64>);
+struct InFlight(SortedMap<NodeId, u64>);
 
 impl InFlight {
     fn add(&mut self, brokers: [NodeId; 2], bytes: u64) {
@@ -104,8 +104,8 @@ impl InFlight {
 /// The partitions that plans leave alone, and the brokers to which they give nothing, each until some time.
 #[derive(Clone, Default)]
 pub(super) struct Backoffs {
-    pub(super) partitions: BTreeMap<PartitionKey, Duration>,
-    pub(super) targets: BTreeMap<NodeId, Duration>,
+    pub(super) partitions: SortedMap<PartitionKey, Duration>,
+    pub(super) targets: SortedMap<NodeId, Duration>,
 }
 
 impl Backoffs {
@@ -121,7 +121,7 @@ impl Backoffs {
 pub(super) struct Moves {
     /// What is left of the plan. A move stays here until its last step has ended.
     pub(super) planned: VecDeque<Planned>,
-    copying: BTreeMap<PartitionKey, Copying>,
+    copying: SortedMap<PartitionKey, Copying>,
     pub(super) backoffs: Backoffs,
 }
 
@@ -179,7 +179,7 @@ impl Moves {
     ) -> Balance {
         let patience = rules.config.window.max(STUCK_MIN);
         let until = now + patience * BACKOFF_WINDOWS;
-        let mut steps = BTreeMap::new();
+        let mut steps = SortedMap::new();
         self.copying.retain(|key, &mut Copying { swap, bytes, copied, grown_at }| {
             let Some((topic, index, partition)) = rules.state.find(*key) else { return false };
             if partition.automatic_swap() != Some(swap) {
@@ -232,7 +232,7 @@ impl Moves {
             }
         }
         let pace = (rules.state.partition_count() / 100).clamp(1, STEPS_MAX);
-        let mut steps = BTreeMap::new();
+        let mut steps = SortedMap::new();
         let mut first: Vec<_> = self.planned.drain(..self.planned.len().min(LOOKAHEAD)).collect();
         first.retain(|planned| {
             let Some((topic, _, partition)) = rules.state.find(planned.key) else { return false };

@@ -2,11 +2,10 @@
 //!
 //! The times are only in memory. A new controller counts them from its own start, so it acts later and never sooner.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use chronik_metadata::cluster::{BalanceRules, ClusterState};
-use chronik_types::{Name, NodeId, planted};
+use chronik_types::{Name, NodeId, SortedMap, SortedSet, planted};
 
 /// Why no move begins.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -29,7 +28,7 @@ pub(super) enum Obstacle {
 
 /// Whether each broker is active, and since when that is so.
 #[derive(Default)]
-pub(super) struct Outages(BTreeMap<NodeId, (bool, Duration)>);
+pub(super) struct Outages(SortedMap<NodeId, (bool, Duration)>);
 
 impl Outages {
     /// Notes the brokers' states. An unregistered broker is down for as long as it has replicas.
@@ -59,11 +58,11 @@ impl Outages {
         rules: &BalanceRules<'_>,
         offline_count: impl Fn(NodeId) -> usize,
         now: Duration,
-    ) -> Result<BTreeSet<NodeId>, Obstacle> {
+    ) -> Result<SortedSet<NodeId>, Obstacle> {
         let BalanceRules { state, config, .. } = rules;
         let rack = |id: NodeId| state.broker(id)?.rack.as_ref();
-        let live_racks: BTreeSet<_> = self.ages(true, now).filter_map(|(id, _)| rack(id)).collect();
-        let down: BTreeMap<_, _> =
+        let live_racks: SortedSet<_> = self.ages(true, now).filter_map(|(id, _)| rack(id)).collect();
+        let down: SortedMap<_, _> =
             self.ages(false, now).filter(|(id, _)| state.load_of(*id).replicas > 0).collect();
         if let Some((id, _)) = down.iter().find(|(_, age)| **age < config.heal_delay)
             && !planted!(HealAtOnce)
@@ -96,7 +95,7 @@ impl Outages {
 /// or all that can be healed of it is: an old loss must not keep the next one from being healed.
 fn adds_to_outage(rules: &BalanceRules<'_>, id: NodeId) -> bool {
     let state = rules.state;
-    let mut factors_min = BTreeMap::new();
+    let mut factors_min = SortedMap::new();
     state.broker(id).is_some()
         && state.load_of(id).lagging > 0
         && state.partitions_of(id).any(|(topic, _, partition)| {

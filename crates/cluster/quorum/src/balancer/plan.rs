@@ -1,13 +1,12 @@
 //! Asks the planner, on a copy of the controller's state and outside the quorum's lock.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_calls::balance::Load;
 use chronik_metadata::cluster::{BalanceRules, Nodes, add_disk_health};
 use chronik_metadata::planner::{self, Goal, State};
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedMap, SortedSet};
 
 use super::disks::BrokerDisks;
 use super::moves::{Backoffs, Planned};
@@ -15,8 +14,8 @@ use super::price::{Copies, Price};
 
 /// What a plan is made for, besides the state and the load.
 pub(super) struct Request {
-    pub(super) given_up: BTreeSet<NodeId>,
-    pub(super) disks: BTreeMap<NodeId, Arc<BrokerDisks>>,
+    pub(super) given_up: SortedSet<NodeId>,
+    pub(super) disks: SortedMap<NodeId, Arc<BrokerDisks>>,
     pub(super) only_repairs: bool,
     pub(super) price: Price,
     /// `auto.leader.rebalance.enable`.

@@ -4,11 +4,10 @@
 //! without a break, and jobs that take turns soon move nothing. No imbalance has to last longer than it takes to repay
 //! its copies several times. Repairs and leaderships have no price.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use chronik_metadata::planner::Move;
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedMap, SortedSet};
 
 /// The windows for which an imbalance must last, by the number of recent corrections.
 const WAIT_WINDOWS: [u32; 5] = [0, 6, 36, 216, 1296];
@@ -21,7 +20,7 @@ const REPAY_FACTOR: u64 = 4;
 #[derive(Default)]
 pub(super) struct Copies {
     /// The bytes, by the broker that they relieve.
-    bytes: BTreeMap<NodeId, u64>,
+    bytes: SortedMap<NodeId, u64>,
     /// The bytes per second that they shift.
     rate: u64,
 }
@@ -47,11 +46,11 @@ impl Copies {
 #[derive(Clone, Default)]
 pub(super) struct Price {
     /// The brokers that take replicas.
-    brokers: BTreeSet<NodeId>,
+    brokers: SortedSet<NodeId>,
     /// An index of [`WAIT_WINDOWS`].
     corrections: usize,
     /// Since when every plan has wanted to relieve each broker.
-    overloaded_since: BTreeMap<NodeId, Duration>,
+    overloaded_since: SortedMap<NodeId, Duration>,
     calm_since: Duration,
     /// What the last correction had yet to copy when its plan was dropped.
     credit_bytes: u64,
@@ -59,7 +58,7 @@ pub(super) struct Price {
 
 impl Price {
     /// Starts afresh if brokers have come or gone, since the imbalance is then not of the load's making.
-    pub(super) fn set_brokers(&mut self, brokers: BTreeSet<NodeId>) {
+    pub(super) fn set_brokers(&mut self, brokers: SortedSet<NodeId>) {
         if brokers != self.brokers {
             *self = Price { brokers, ..Price::default() };
         }

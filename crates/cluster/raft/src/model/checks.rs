@@ -8,21 +8,19 @@
 //! 6. A leader commits only over records of its own epoch, and only what a majority of the voters has on disk.
 //! 7. High watermarks and epochs never go back while a node runs; the epoch not even through a crash.
 
-use std::collections::BTreeMap;
-
-use chronik_types::{LeaderEpoch, NodeId, Offset};
+use chronik_types::{LeaderEpoch, NodeId, Offset, SortedMap};
 
 use crate::{ControlRecord, FetchedBatch, ReplicaKey, VoterSet, model::disk::Disk};
 
 #[derive(Debug, Default)]
 pub(crate) struct Checks {
-    leaders: BTreeMap<LeaderEpoch, NodeId>,
-    votes: BTreeMap<(ReplicaKey, LeaderEpoch), ReplicaKey>,
+    leaders: SortedMap<LeaderEpoch, NodeId>,
+    votes: SortedMap<(ReplicaKey, LeaderEpoch), ReplicaKey>,
     /// Each batch's fingerprint and the epoch of the batch before it, keyed by the batch's end offset and epoch.
-    batches: BTreeMap<(Offset, LeaderEpoch), (u64, LeaderEpoch)>,
+    batches: SortedMap<(Offset, LeaderEpoch), (u64, LeaderEpoch)>,
     /// The state after each committed batch, by its end offset.
-    committed: BTreeMap<Offset, (u64, LeaderEpoch)>,
-    epochs: BTreeMap<ReplicaKey, LeaderEpoch>,
+    committed: SortedMap<Offset, (u64, LeaderEpoch)>,
+    epochs: SortedMap<ReplicaKey, LeaderEpoch>,
     /// The latest committed voter set.
     pub(crate) voters: Option<VoterSet>,
     pub(crate) violation: Option<String>,

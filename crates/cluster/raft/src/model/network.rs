@@ -1,9 +1,10 @@
 //! Messages in transit. Each has a time of arrival; random loss is decided when a message is sent, and partitions apply
 //! when it arrives.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::sync::Arc;
+use std::time::Duration;
 
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedMap};
 
 use crate::{RaftRequest, RaftResponse, RequestId, Token};
 
@@ -54,9 +55,9 @@ pub(crate) struct Caller {
 
 #[derive(Debug, Default)]
 pub(crate) struct Network {
-    queue: BTreeMap<(Duration, u64), Delivery>,
+    queue: SortedMap<(Duration, u64), Delivery>,
     sequence: u64,
-    pub(crate) callers: BTreeMap<Token, Caller>,
+    pub(crate) callers: SortedMap<Token, Caller>,
     /// The directed links (from, to) that are partitioned.
     pub(crate) cut: Vec<(NodeId, NodeId)>,
 }

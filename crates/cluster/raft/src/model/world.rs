@@ -1,9 +1,10 @@
 //! The cluster: nodes with their disks, the network, the clock. One event at a time, all chosen by the seed.
 
-use std::{collections::BTreeMap, fmt::Write as _, time::Duration};
+use std::fmt::Write as _;
+use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_types::{ErrorCode, LeaderEpoch, NodeId, Offset};
+use chronik_types::{ErrorCode, LeaderEpoch, NodeId, Offset, SortedMap};
 
 use super::{
     checks::{Checks, fold},
@@ -75,14 +76,14 @@ pub(crate) struct Tally {
 #[derive(Debug)]
 pub(crate) struct World {
     pub(crate) now: Duration,
-    pub(crate) nodes: BTreeMap<NodeId, Node>,
+    pub(crate) nodes: SortedMap<NodeId, Node>,
     /// The lost disks, by the replica key that they belonged to.
-    lost: BTreeMap<ReplicaKey, Disk>,
+    lost: SortedMap<ReplicaKey, Disk>,
     pub(crate) network: Network,
     pub(crate) checks: Checks,
     pub(crate) rng: Rng,
     pub(crate) fault_rates: FaultRates,
-    pub(crate) snapshots: BTreeMap<(Offset, LeaderEpoch), Snapshot>,
+    pub(crate) snapshots: SortedMap<(Offset, LeaderEpoch), Snapshot>,
     pub(crate) tally: Tally,
     pub(crate) transcript: Option<String>,
     pub(crate) payloads: u64,
@@ -115,13 +116,13 @@ impl World {
         let ids: Vec<NodeId> = (1..=plan.nodes).map(NodeId).collect();
         let mut world = World {
             now: Duration::from_secs(1),
-            nodes: BTreeMap::new(),
-            lost: BTreeMap::new(),
+            nodes: SortedMap::new(),
+            lost: SortedMap::new(),
             network: Network::default(),
             checks: Checks::default(),
             rng: Rng::new(plan.seed),
             fault_rates: FaultRates::FINE,
-            snapshots: BTreeMap::new(),
+            snapshots: SortedMap::new(),
             tally: Tally::default(),
             transcript: plan.record.then(String::new),
             payloads: 0,

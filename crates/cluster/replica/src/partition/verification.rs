@@ -8,11 +8,10 @@
 //! A log accepts any sequence number from an unknown producer. So the verification also records which batch must come
 //! first. Otherwise a batch that overtakes it would be appended, and the first one rejected permanently.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronik_records::batch::Origin;
-use chronik_types::{ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+use chronik_types::{ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId, SortedMap};
 
 use super::{Partition, State};
 
@@ -89,11 +88,11 @@ pub struct Verification {
 #[derive(Default)]
 pub(super) struct Verifications {
     last: u64,
-    under_way: BTreeMap<ProducerId, Pending>,
+    under_way: SortedMap<ProducerId, Pending>,
 }
 
 impl Verifications {
-    pub(super) const NONE: Verifications = Verifications { last: 0, under_way: BTreeMap::new() };
+    pub(super) const NONE: Verifications = Verifications { last: 0, under_way: SortedMap::new() };
 
     /// Whether no verification was ever begun. Afterwards the counter must stay, so that no number is given twice.
     pub(super) fn is_unused(&self) -> bool {
@@ -205,7 +204,7 @@ impl State {
             self.rare.verifications.under_way.remove(&producer);
             if self.rare.verifications.under_way.is_empty() {
                 // An emptied tree keeps its root.
-                self.rare.verifications.under_way = BTreeMap::new();
+                self.rare.verifications.under_way = SortedMap::new();
             }
         }
     }

@@ -5,7 +5,6 @@
 //! and fewer records, which is what compaction leaves of a batch too, so every client can read it.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -13,7 +12,7 @@ use chronik_log::AbortedTxn;
 use chronik_records::batch::{
     Batch, BatchBuilder, Codec, Compression, Entries, Entry, HEADER_LEN, Header, Records, decompress,
 };
-use chronik_types::{Millis, Offset};
+use chronik_types::{Millis, Offset, SortedMap};
 
 /// A batch that is larger than this when decompressed is always sent whole.
 const UNPACKED_BYTES_MAX: usize = 16 << 20;
@@ -269,7 +268,7 @@ impl Packed {
 /// Batches by their end offset.
 #[derive(Default)]
 pub(super) struct Batches {
-    by_end: BTreeMap<Offset, LogBatch>,
+    by_end: SortedMap<Offset, LogBatch>,
     /// The mean size of a record and of a batch in the last read that had records.
     sizes: Option<(usize, usize)>,
 }

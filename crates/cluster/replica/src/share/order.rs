@@ -6,12 +6,12 @@
 //! A record is stored as available before its first delivery, so the stored state includes every record that a member
 //! may hold. A new leader pauses the keys of the stored unfinished records until the former leader's locks have ended.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::hash::{DefaultHasher, Hasher};
 use std::ops::Range;
 use std::time::Duration;
 
-use chronik_types::{Millis, Offset};
+use chronik_types::{Millis, Offset, SortedMap};
 
 use super::acquire::READ_BYTES_MIN;
 use super::batches::Slot;
@@ -34,11 +34,11 @@ pub(super) struct Order {
     /// The keys of the unfinished records before this offset are known.
     pub(super) read_end: Offset,
     /// By their hash. Keys that collide are ordered as one.
-    pub(super) keys: BTreeMap<u64, Key>,
+    pub(super) keys: SortedMap<u64, Key>,
     /// An estimate of their memory.
     pub(super) key_bytes: usize,
     /// The first record of each key.
-    heads: BTreeMap<Offset, u64>,
+    heads: SortedMap<Offset, u64>,
     /// Whether the records in `keys` are from batches that cannot be unpacked. They may have any key, so `keys` never
     /// has both such records and others.
     is_opaque: bool,

@@ -3,11 +3,10 @@
 //! The runs cover `start..end` without gaps, and neighbours differ. A batch that is acquired and accepted as a whole is
 //! one run throughout, so work and memory follow the number of decisions and not the number of records.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
-use chronik_types::{Millis, Name, Offset};
+use chronik_types::{Millis, Name, Offset, SortedMap, SortedSet};
 
 use super::Cause;
 
@@ -136,14 +135,14 @@ impl Totals {
 /// The first offsets of the runs that call for action, so that finding one needs no scan either.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Index {
-    acquirable: BTreeSet<Offset>,
-    unwritten: BTreeSet<Offset>,
-    writing: BTreeSet<Offset>,
-    paused: BTreeSet<(Duration, Offset)>,
+    acquirable: SortedSet<Offset>,
+    unwritten: SortedSet<Offset>,
+    writing: SortedSet<Offset>,
+    paused: SortedSet<(Duration, Offset)>,
 }
 
 impl Index {
-    fn set_of(&mut self, run: &Run) -> Option<&mut BTreeSet<Offset>> {
+    fn set_of(&mut self, run: &Run) -> Option<&mut SortedSet<Offset>> {
         match run.storage {
             Storage::Durable => run.is_acquirable().then_some(&mut self.acquirable),
             Storage::Unwritten => Some(&mut self.unwritten),
@@ -173,7 +172,7 @@ impl Index {
 pub(super) struct Runs {
     start: Offset,
     end: Offset,
-    by_first: BTreeMap<Offset, Run>,
+    by_first: SortedMap<Offset, Run>,
     totals: Totals,
     index: Index,
 }
@@ -188,7 +187,7 @@ impl Runs {
         Runs {
             start,
             end: start,
-            by_first: BTreeMap::new(),
+            by_first: SortedMap::new(),
             totals: Totals::default(),
             index: Index::default(),
         }

@@ -3,15 +3,15 @@
 //!
 //! Chronik loads no login modules and uses only the options.
 
-use std::collections::BTreeMap;
 use std::fmt;
 
 use chronik_config::Lookup;
+use chronik_types::SortedMap;
 
 /// The options of a JAAS entry.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct JaasEntry {
-    options: BTreeMap<String, String>,
+    options: SortedMap<String, String>,
 }
 
 impl fmt::Debug for JaasEntry {
@@ -61,12 +61,12 @@ impl JaasEntry {
     /// The text is malformed.
     pub fn parse_file(
         text: &str,
-        properties: &BTreeMap<String, String>,
-    ) -> Result<BTreeMap<String, JaasEntry>, JaasFileError> {
+        properties: &SortedMap<String, String>,
+    ) -> Result<SortedMap<String, JaasEntry>, JaasFileError> {
         const FORM: &str =
             "expected a section of the form: Name { module.Class required name=\"value\" ... ; };";
         let mut tokens = Tokens(text);
-        let mut sections = BTreeMap::new();
+        let mut sections = SortedMap::new();
         let fail = |rest: &Tokens<'_>, what| JaasFileError {
             line: text[..text.len() - rest.0.len()].matches('\n').count() + 1,
             what,
@@ -139,7 +139,7 @@ impl Lookup for JaasEntry {
 }
 
 /// Replaces `${name}` as Java's `PropertyExpander` does; `None` if a property is not set.
-fn expand(mut value: &str, properties: &BTreeMap<String, String>) -> Option<String> {
+fn expand(mut value: &str, properties: &SortedMap<String, String>) -> Option<String> {
     let mut expanded = String::new();
     while let Some((before, rest)) = value.split_once("${")
         && let Some((name, after)) = rest.split_once('}')
@@ -212,7 +212,7 @@ impl Tokens<'_> {
         let class = class.text()?;
         let flag = self.next()?.text()?;
         FLAGS.iter().find(|known| known.eq_ignore_ascii_case(&flag))?;
-        let mut options = BTreeMap::new();
+        let mut options = SortedMap::new();
         loop {
             let name = match self.next()? {
                 Token::Sign(';') => return Some((class, JaasEntry { options })),
@@ -294,13 +294,13 @@ mod tests {
                 a.PlainLoginModule required username="other" user_alice="a";
             };
             inside.KafkaServer{a.PlainLoginModule sufficient user_bob="b";};"#;
-        let properties = BTreeMap::from([("secret".to_owned(), "sesame".to_owned())]);
+        let properties = SortedMap::from([("secret".to_owned(), "sesame".to_owned())]);
         let sections = JaasEntry::parse_file(text, &properties).unwrap();
         let general = &sections["KafkaServer"];
         assert_eq!((general.option("username"), general.option("password")), (Some("node"), Some("sesame")));
         assert_eq!(general.users().collect::<Vec<_>>(), [("alice", "a")]);
         assert_eq!(sections["inside.KafkaServer"].option("user_bob"), Some("b"));
-        assert_eq!(JaasEntry::parse_file(text, &BTreeMap::new()).unwrap_err().line, 3);
+        assert_eq!(JaasEntry::parse_file(text, &SortedMap::new()).unwrap_err().line, 3);
         for text in ["A {", "A { b required; }", "A { b required };", "A { }; A { };", "{ };"] {
             assert!(JaasEntry::parse_file(text, &properties).is_err(), "{text}");
         }

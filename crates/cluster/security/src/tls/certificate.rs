@@ -145,7 +145,7 @@ fn read(bytes: &[u8]) -> Result<Certificate<'_>, Malformed> {
 
 fn read_extensions(list: Der<'_>) -> Result<Extensions<'_>, Malformed> {
     let mut found = Extensions::default();
-    let mut seen = std::collections::BTreeSet::new();
+    let mut seen = chronik_types::SortedSet::new();
     for extension in list {
         let mut fields = Der(extension?.whole).enter(SEQUENCE)?;
         let id = fields.content(OID)?;

@@ -4,11 +4,11 @@
 //! client certificates unless told not to. We neither invent such logins nor drop a check: the node stops, and prints
 //! Kafka's settings for them. The lines never contain a password.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail, ensure};
 use chronik_config::{Layers, SecurityConfig};
+use chronik_types::SortedMap;
 
 use super::{Container, data};
 use crate::Loaded;
@@ -43,7 +43,7 @@ const SCRIPTS: &str = "/docker-entrypoint-initdb.d";
 const SCRIPTS_DONE: &str = "/bitnami/kafka/.user_scripts_initialized";
 
 /// Returns whether the variables were written for Bitnami's image. Files for the others often have a stray one of it.
-pub(super) fn owns(variables: &BTreeMap<String, String>) -> bool {
+pub(super) fn owns(variables: &SortedMap<String, String>) -> bool {
     let is_typical = |name: &String| name.starts_with("KAFKA_CFG_") || name == "ALLOW_PLAINTEXT_LISTENER";
     variables.contains_key("KAFKA_CFG_PROCESS_ROLES")
         || variables.keys().any(is_typical)
@@ -51,7 +51,7 @@ pub(super) fn owns(variables: &BTreeMap<String, String>) -> bool {
 }
 
 /// Returns the directory for mounted configuration files.
-pub(super) fn config_dir(variables: &BTreeMap<String, String>) -> &Path {
+pub(super) fn config_dir(variables: &SortedMap<String, String>) -> &Path {
     Path::new(variables.get("KAFKA_MOUNTED_CONF_DIR").map_or("/bitnami/kafka/config", String::as_str))
 }
 
@@ -72,7 +72,7 @@ pub(super) fn check_security(container: &Container, loaded: &Loaded) -> Result<(
     let names_jaas_file =
         container.variables.values().any(|value| value.contains("java.security.auth.login.config"));
     let security = SecurityConfig::resolve(&Layers { file: &loaded.file, ..Layers::none() });
-    let mut missing = BTreeMap::new();
+    let mut missing = SortedMap::new();
     for (name, listener) in security.listeners() {
         if listener.protocol.has_tls() {
             missing.extend(missing_for_tls(container, loaded, name));

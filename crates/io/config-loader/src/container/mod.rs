@@ -8,12 +8,11 @@ mod bitnami;
 mod data;
 mod user;
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Error, Result, anyhow, bail, ensure};
 use chronik_config::{NodeConfig, Scope};
-use chronik_types::properties;
+use chronik_types::{SortedMap, properties};
 
 use crate::settings::{Origin, Settings};
 use crate::{Arguments, Loaded, builtin, environment};
@@ -46,7 +45,7 @@ pub(crate) struct Container {
     /// The configuration file, if the command line names none and one is mounted.
     pub(crate) file: Option<PathBuf>,
     /// The variables that are not empty.
-    variables: BTreeMap<String, String>,
+    variables: SortedMap<String, String>,
 }
 
 impl Container {
@@ -55,7 +54,7 @@ impl Container {
         arguments: &Arguments,
         environment: &[(String, String)],
     ) -> Result<Option<Container>> {
-        let variables: BTreeMap<String, String> =
+        let variables: SortedMap<String, String> =
             environment.iter().filter(|(_, value)| !value.is_empty()).cloned().collect();
         let Some(image) = variables.get("CHRONIK_IMAGE") else { return Ok(None) };
         let of_bitnami = bitnami::config_dir(&variables).join("server.properties");
@@ -85,7 +84,7 @@ impl Container {
         warnings: &mut Vec<String>,
     ) -> Result<Vec<(String, String)>> {
         let mut selected = Vec::new();
-        let mut seen = BTreeMap::new();
+        let mut seen = SortedMap::new();
         let mut doubtful = Vec::new();
         // A command that started Kafka with this file has bypassed the script that reads the variables.
         let names_former_file = self

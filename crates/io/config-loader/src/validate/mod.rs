@@ -7,7 +7,6 @@ mod nodes;
 mod report;
 mod sasl;
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -20,6 +19,7 @@ use chronik_net::clock;
 use chronik_net::own_token::OwnToken;
 use chronik_net::stores::Stores;
 use chronik_security::tls::{Certificate, MappingRules};
+use chronik_types::SortedMap;
 
 use report::Report;
 
@@ -114,7 +114,7 @@ pub fn validate(layers: &Layers<'_>, open: &[OpenListener]) -> Vec<Finding> {
 ///
 /// # Errors
 /// The configuration is invalid.
-pub fn at_start(file: &BTreeMap<String, String>) -> Result<()> {
+pub fn at_start(file: &SortedMap<String, String>) -> Result<()> {
     let (faults, warnings): (Vec<_>, Vec<_>) =
         validate(&Layers { file, ..Layers::none() }, &[]).into_iter().partition(Finding::is_fault);
     if !faults.is_empty() {

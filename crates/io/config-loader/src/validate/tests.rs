@@ -5,13 +5,13 @@ use super::*;
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../cluster/security/tests/fixtures");
 const AUTHORIZER: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
-fn settings(lines: &[&str]) -> BTreeMap<String, String> {
+fn settings(lines: &[&str]) -> SortedMap<String, String> {
     let pairs = lines.iter().map(|line| line.split_once('=').unwrap());
     pairs.map(|(key, value)| (key.to_owned(), value.replace("$F", FIXTURES))).collect()
 }
 
 /// Node 1 of three, with SSL between brokers and a SASL listener for clients.
-fn file(more: &[&str]) -> BTreeMap<String, String> {
+fn file(more: &[&str]) -> SortedMap<String, String> {
     let base = [
         "process.roles=broker,controller",
         "node.id=1",
@@ -28,7 +28,7 @@ fn file(more: &[&str]) -> BTreeMap<String, String> {
 }
 
 /// Returns the most severe finding when a node running with `file` validates the `dynamic` settings.
-fn most_severe(file: &BTreeMap<String, String>, dynamic: &[&str]) -> Option<Finding> {
+fn most_severe(file: &SortedMap<String, String>, dynamic: &[&str]) -> Option<Finding> {
     let started = Layers { file, ..Layers::none() };
     let security = SecurityConfig::resolve(&started);
     let open = security.broker_endpoints().iter().map(|endpoint| {

@@ -7,7 +7,6 @@ pub mod files;
 mod network;
 mod renewal;
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
@@ -17,7 +16,7 @@ use chronik_config::{ListenerSecurity, SaslConfig, Secret};
 use chronik_security::sasl::Mechanism;
 use chronik_security::sasl::kerberos::kdc::{self, Proof};
 use chronik_security::sasl::kerberos::{Krb5Conf, Krb5Entry, Name, Ticket};
-use chronik_types::Millis;
+use chronik_types::{Millis, SortedMap};
 use parking_lot::Mutex;
 
 use crate::clock::now;
@@ -38,7 +37,7 @@ const NO_SERVICE: &str =
 #[derive(Debug, Default)]
 pub struct OwnTickets {
     /// By target. This lock is never held during I/O.
-    held: Mutex<BTreeMap<String, Held>>,
+    held: Mutex<SortedMap<String, Held>>,
     /// This one is held while a KDC is asked.
     fetcher: Mutex<Fetcher>,
     is_kept_fresh: AtomicBool,
@@ -58,7 +57,7 @@ struct Held {
 struct Fetcher {
     granting: Option<Held>,
     preferred_kdc: String,
-    failures: BTreeMap<String, (Instant, String)>,
+    failures: SortedMap<String, (Instant, String)>,
 }
 
 impl Held {

@@ -3,13 +3,13 @@
 //! Followers and mirrors both receive their records as responses, so this works whatever runs at the other end. A peer
 //! begins a response only when it has the records. Time spent waiting for the rest of one is therefore the network's.
 
-use std::collections::BTreeMap;
 use std::os::fd::AsFd;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use chronik_os::TcpInfo;
 use chronik_runtime::network::{Limit, Peer, Role};
+use chronik_types::SortedMap;
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
 
@@ -51,7 +51,7 @@ impl Meters {
     }
 
     pub(super) fn peers(&self, now: Instant) -> Vec<Peer> {
-        let mut peers = BTreeMap::new();
+        let mut peers = SortedMap::new();
         for published in self.0.lock().iter().filter_map(Weak::upgrade) {
             let figures = *published.figures.lock();
             let Some(round_trip) = figures.round_trip else { continue };

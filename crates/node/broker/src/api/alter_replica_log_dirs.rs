@@ -8,13 +8,12 @@
 //! a cordoned directory, `KAFKA_STORAGE_ERROR` if it or the replica is offline, and `INVALID_TOPIC_EXCEPTION` if the
 //! name of the future folder would be too long. The client needs `ALTER` on the cluster.
 
-use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::path::PathBuf;
 
 use chronik_broker_core::replicas::{Replicas, moves};
 use chronik_types::acl::Operation;
-use chronik_types::{ErrorCode, TopicPartition};
+use chronik_types::{ErrorCode, SortedMap, TopicPartition};
 use chronik_wire::messages::alter_replica_log_dirs_response::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
 };
@@ -26,8 +25,8 @@ super::serve!(AlterReplicaLogDirsRequest => async handle);
 async fn handle(context: RequestContext, request: Request) -> Response {
     let allowed = context.authorize_cluster(Operation::Alter);
     let mut results: Vec<AlterReplicaLogDirTopicResult> = Vec::new();
-    let mut places = BTreeMap::new();
-    let mut wanted = BTreeMap::new();
+    let mut places = SortedMap::new();
+    let mut wanted = SortedMap::new();
     for dir in request.dirs {
         let to = allowed.and_then(|()| find(context.replicas(), &dir.path));
         for topic in dir.topics {

@@ -6,12 +6,10 @@
 //! An offset beyond its partition's end counts as that end, or the group would skip the records that are written next.
 //! Nothing is changed while such an end is unknown.
 
-use std::collections::BTreeSet;
-
 use chronik_broker_core::coordinators::groups::check_share_groups_enabled;
 use chronik_coordinator::group::GroupError;
 use chronik_types::acl::Operation;
-use chronik_types::{ErrorCode, Offset};
+use chronik_types::{ErrorCode, Offset, SortedSet};
 use chronik_wire::messages::alter_share_group_offsets_request::AlterShareGroupOffsetsRequestTopic;
 use chronik_wire::messages::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
@@ -56,7 +54,7 @@ async fn clamp(
             }
         }
     }
-    let partitions: BTreeSet<_> = offsets.iter().map(|(partition, _)| *partition).collect();
+    let partitions: SortedSet<_> = offsets.iter().map(|(partition, _)| *partition).collect();
     let ends = context.coordinators().end_offsets(Vec::from_iter(partitions)).await;
     for (partition, offset) in offsets {
         let Some(Ok(end)) = ends.get(&partition) else { return Err(ErrorCode::LeaderNotAvailable) };

@@ -1,16 +1,14 @@
 //! Shared by DescribeConfigs, AlterConfigs and IncrementalAlterConfigs: parses, validates and authorizes config
 //! resources.
 
-use std::collections::BTreeMap;
-
 use chronik_broker_core::cluster::Cluster;
 use chronik_config::{Schedule, TableMode};
 use chronik_metadata::acl::CLUSTER_NAME;
 use chronik_metadata::cluster::{
     Ask, CommandError, ConfigResource, ConfigResults, ResourceKind, check_topic_name,
 };
-use chronik_types::ErrorCode;
 use chronik_types::acl::{Operation, ResourceType};
+use chronik_types::{ErrorCode, SortedMap};
 use chronik_wire::ApiKey;
 
 use crate::context::RequestContext;
@@ -74,7 +72,7 @@ pub(super) fn authorize_dead_letters<'a>(
     let image = context.image();
     let stored = image.state.config(&ConfigResource::new(ResourceKind::Group, group));
     let before = |key: &str| stored.and_then(|stored| stored.get(key)).map_or("", |value| value.trim());
-    let set: BTreeMap<&str, &str> = set.filter_map(|(key, value)| Some((key, value?.trim()))).collect();
+    let set: SortedMap<&str, &str> = set.filter_map(|(key, value)| Some((key, value?.trim()))).collect();
     let after = |key: &str| set.get(key).copied().unwrap_or_else(|| before(key));
     let starts_copying =
         after(COPIES).eq_ignore_ascii_case("true") && !before(COPIES).eq_ignore_ascii_case("true");
@@ -173,7 +171,7 @@ pub(super) async fn alter<A: Ask<Answer = ConfigResults>, C>(
     has_grant: impl Fn(&C) -> bool,
     command: impl FnOnce(Vec<(ConfigResource, C)>) -> A,
 ) -> Vec<Result<(), CommandError>> {
-    let mut times: BTreeMap<(i8, &str), usize> = BTreeMap::new();
+    let mut times: SortedMap<(i8, &str), usize> = SortedMap::new();
     for name in names {
         *times.entry(*name).or_default() += 1;
     }

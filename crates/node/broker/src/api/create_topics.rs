@@ -5,14 +5,13 @@
 //! response is sent once the controller has committed the topic and, within a short time limit, every live broker knows
 //! of it, so the client can normally produce to it at once.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_broker_core::controller::create_topics::{answer, create};
 use chronik_config::Grant;
 use chronik_metadata::cluster::ResourceKind;
-use chronik_types::ErrorCode;
 use chronik_types::acl::{Operation, ResourceType};
+use chronik_types::{ErrorCode, SortedMap};
 use chronik_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use chronik_wire::messages::create_topics_response::CreatableTopicResult;
 
@@ -64,7 +63,7 @@ fn refuse(context: &RequestContext, request: &mut Request) -> Vec<CreatableTopic
             assigned => assigned,
         })
     };
-    let mut refused = BTreeMap::new();
+    let mut refused = SortedMap::new();
     request.topics.retain_mut(|topic| match check(topic) {
         Ok(()) => true,
         Err(why) => {

@@ -3,10 +3,9 @@
 //! v1 adds prefixed patterns (KIP-290), v2 is flexible, v3 adds user resources. Entries are grouped by resource
 //! pattern. Without an authorizer the response is `SECURITY_DISABLED`.
 
-use std::collections::BTreeMap;
-
 use chronik_metadata::acl::Acl;
 use chronik_metadata::cluster::CommandError;
+use chronik_types::SortedMap;
 use chronik_types::acl::Operation;
 use chronik_wire::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
 
@@ -28,7 +27,7 @@ fn handle(context: &RequestContext, request: Request) -> Result<Response, Comman
     let image = context.image();
     let known =
         image.state.acls().filter_map(|record| Acl::from_record(record)).filter(|acl| filter.matches(acl));
-    let mut by_pattern: BTreeMap<_, Vec<AclDescription>> = BTreeMap::new();
+    let mut by_pattern: SortedMap<_, Vec<AclDescription>> = SortedMap::new();
     for acl in known {
         let described = AclDescription {
             principal: acl.principal.clone(),

@@ -4,8 +4,6 @@
 //! an empty name, the dynamic defaults of all brokers. The values of sensitive configs are returned as null. Log levels
 //! (`BROKER_LOGGER`) are in [`loggers`].
 
-use std::collections::BTreeSet;
-
 use chronik_broker_core::cluster::Cluster;
 use chronik_config::{
     Described, Lookup, NoOverrides, describe_broker, describe_client_metrics, describe_cluster,
@@ -13,7 +11,7 @@ use chronik_config::{
 };
 use chronik_metadata::cluster::{CommandError, ConfigResource, ResourceKind};
 use chronik_types::acl::Operation;
-use chronik_types::{ErrorCode, Name};
+use chronik_types::{ErrorCode, Name, SortedSet};
 use chronik_wire::messages::describe_configs_request::DescribeConfigsResource;
 use chronik_wire::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
@@ -31,7 +29,7 @@ super::serve!(DescribeConfigsRequest => handle);
 
 fn handle(context: &RequestContext, request: Request) -> Response {
     let cluster = context.cluster();
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     // Deduplicate the resources, so that a small request cannot produce a huge response.
     let once = request.resources.iter().filter(|one| seen.insert((one.resource_type, &*one.resource_name)));
     let mut others = 0;

@@ -4,12 +4,10 @@
 //! With a list of users, only the tokens that one of them owns, has requested or may renew; with an empty list none, as
 //! in Kafka. v2 is flexible, v3 adds the requester of each.
 
-use std::collections::BTreeSet;
-
 use chronik_metadata::records::DelegationTokenRecord;
 use chronik_security::{Principal, token_hmac};
-use chronik_types::ErrorCode;
 use chronik_types::acl::{Operation, ResourceType};
+use chronik_types::{ErrorCode, SortedSet};
 use chronik_wire::messages::describe_delegation_token_response::{
     DescribedDelegationToken, DescribedDelegationTokenRenewer,
 };
@@ -24,7 +22,7 @@ fn handle(context: &RequestContext, request: Request) -> Result<Response, ErrorC
     let config = tokens::settings(context)?;
     let secret = config.secret.as_ref().ok_or(ErrorCode::DelegationTokenAuthDisabled)?;
     let requester = context.principal.to_string();
-    let asked: Option<BTreeSet<(&str, &str)>> = request
+    let asked: Option<SortedSet<(&str, &str)>> = request
         .owners
         .as_ref()
         .map(|owners| owners.iter().map(|owner| (&*owner.principal_type, &*owner.principal_name)).collect());

@@ -5,13 +5,12 @@
 //! neither partitions nor sizes. A replica that moves is listed twice: its copy is a future replica, with an estimate
 //! of its lag.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_broker_core::replicas::Replicas;
 use chronik_replica::dirs::Dir;
 use chronik_replica::partition::Partition;
-use chronik_types::ErrorCode;
+use chronik_types::{ErrorCode, SortedMap};
 use chronik_wire::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
@@ -43,7 +42,7 @@ fn describe(replicas: &Replicas, dir: &Dir, partitions: &[Arc<Partition>]) -> De
     let space = (!dir.data.is_offline()).then(|| dir.log_dir.space().ok()).flatten();
     let offline = space.is_none();
     let has_cordons = replicas.cluster.image().state.metadata_version().has_cordoned_directories();
-    let mut topics: BTreeMap<Arc<str>, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
+    let mut topics: SortedMap<Arc<str>, Vec<DescribeLogDirsPartition>> = SortedMap::new();
     for partition in partitions.iter().filter(|_| !offline) {
         let Some(answer) = describe_replica(replicas, dir, partition) else { continue };
         topics.entry(partition.name.topic.clone()).or_default().push(answer);

@@ -6,14 +6,12 @@
 //! Without topics, all of the group's partitions that the client may describe are returned. A partition without state,
 //! also of an unknown topic or group, has start offset -1 and no error.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use chronik_broker_core::coordinators::groups::check_share_groups_enabled;
 use chronik_coordinator::group::ListSharePartitions;
 use chronik_coordinator::share_state::Summarize;
 use chronik_types::acl::Operation;
 use chronik_types::share::SharePartitionKey;
-use chronik_types::{ErrorCode, LeaderEpoch, Name, Offset, PartitionIndex, TopicId};
+use chronik_types::{ErrorCode, LeaderEpoch, Name, Offset, PartitionIndex, SortedMap, SortedSet, TopicId};
 use chronik_wire::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestTopic as AskedTopic;
 use chronik_wire::messages::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponseGroup as Group, DescribeShareGroupOffsetsResponsePartition as Partition,
@@ -28,7 +26,7 @@ super::serve!(DescribeShareGroupOffsetsRequest => async handle);
 
 async fn handle(context: RequestContext, mut request: Request) -> Response {
     // Each repetition of a group could ask for all of its partitions again.
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     request.groups.retain(|group| seen.insert(group.group_id.clone()));
     let context = &context;
     let groups = ask_each(request.groups, |asked| async move {
@@ -55,7 +53,7 @@ async fn describe(
             .map(|(topic, indexes)| no_state(topic.name.clone(), topic.id, indexes, ErrorCode::None))
             .collect(),
     };
-    let known: BTreeMap<TopicId, Vec<PartitionIndex>> =
+    let known: SortedMap<TopicId, Vec<PartitionIndex>> =
         known.into_iter().map(|(topic, of)| (topic.id, of)).collect();
     let wanted = topics
         .iter()
@@ -101,8 +99,8 @@ fn unknown(partition_index: PartitionIndex, error_code: ErrorCode) -> Partition 
 async fn look_up(
     context: &RequestContext,
     group: &Name,
-    partitions: BTreeSet<(TopicId, PartitionIndex)>,
-) -> BTreeMap<(TopicId, PartitionIndex), Partition> {
+    partitions: SortedSet<(TopicId, PartitionIndex)>,
+) -> SortedMap<(TopicId, PartitionIndex), Partition> {
     let coordinators = context.coordinators();
     let asked = partitions.iter().map(|&(topic, partition)| {
         coordinators.ask_share_state(

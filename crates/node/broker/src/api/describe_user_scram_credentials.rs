@@ -3,10 +3,8 @@
 //! Without names, all users are returned. A named user without credentials gets RESOURCE_NOT_FOUND, and one named twice
 //! DUPLICATE_RESOURCE.
 
-use std::collections::BTreeMap;
-
-use chronik_types::ErrorCode;
 use chronik_types::acl::Operation;
+use chronik_types::{ErrorCode, SortedMap};
 use chronik_wire::messages::describe_user_scram_credentials_response::{
     CredentialInfo, DescribeUserScramCredentialsResult,
 };
@@ -27,13 +25,13 @@ fn handle(context: &RequestContext, request: Request) -> Response {
         };
     }
     let image = context.image();
-    let mut known: BTreeMap<&str, Vec<CredentialInfo>> = BTreeMap::new();
+    let mut known: SortedMap<&str, Vec<CredentialInfo>> = SortedMap::new();
     for credential in image.state.scram_credentials() {
         let info = CredentialInfo { mechanism: credential.mechanism, iterations: credential.iterations };
         known.entry(&credential.name).or_default().push(info);
     }
     let asked = request.users.unwrap_or_default();
-    let mut names: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut names: SortedMap<&str, usize> = SortedMap::new();
     for user in &asked {
         *names.entry(&user.name).or_default() += 1;
     }

@@ -1,10 +1,8 @@
 //! What the handlers of group requests share.
 
-use std::collections::BTreeSet;
-
 use chronik_coordinator::group::{FromMember, GroupCall, GroupError, GroupReply};
 use chronik_types::acl::{Operation, ResourceType};
-use chronik_types::{ErrorCode, Name};
+use chronik_types::{ErrorCode, Name, SortedSet};
 use uuid::Uuid;
 
 use crate::context::RequestContext;
@@ -19,7 +17,7 @@ pub(super) fn authorize_described<'a>(
     context: &RequestContext,
     topics: impl Iterator<Item = &'a Name>,
 ) -> Result<(), GroupError> {
-    let topics: BTreeSet<_> = topics.collect();
+    let topics: SortedSet<_> = topics.collect();
     if topics.iter().all(|topic| context.may_describe(topic)) {
         return Ok(());
     }

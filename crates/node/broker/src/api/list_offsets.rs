@@ -16,7 +16,6 @@
 //! A new leader's high watermark may lag the previous leader's. Until it reaches the start of the leader's epoch,
 //! lookups that depend on it get `OFFSET_NOT_AVAILABLE` (KIP-207; `LEADER_NOT_AVAILABLE` before v5).
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::time::Duration;
 
@@ -30,7 +29,7 @@ use chronik_replica::partition::Partition;
 use chronik_tier::Lineage;
 use chronik_tier::reader::Client;
 use chronik_types::acl::Operation;
-use chronik_types::{ErrorCode, Millis, Name, NodeId, Offset, PartitionIndex};
+use chronik_types::{ErrorCode, Millis, Name, NodeId, Offset, PartitionIndex, SortedMap, SortedSet};
 use chronik_wire::messages::list_offsets_request::ListOffsetsPartition;
 use chronik_wire::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use futures_util::{StreamExt, stream};
@@ -110,9 +109,9 @@ fn searches_remote(replicas: &Replicas, topic: &str, wanted: &ListOffsetsPartiti
 
 /// Returns the partitions that are named more than once, which is ambiguous. Each has a flag for whether its error is
 /// already in the response.
-fn repeated(request: &Request) -> BTreeMap<Name, BTreeMap<i32, bool>> {
-    let mut seen = BTreeSet::new();
-    let mut repeated: BTreeMap<_, BTreeMap<i32, bool>> = BTreeMap::new();
+fn repeated(request: &Request) -> SortedMap<Name, SortedMap<i32, bool>> {
+    let mut seen = SortedSet::new();
+    let mut repeated: SortedMap<_, SortedMap<i32, bool>> = SortedMap::new();
     for topic in &request.topics {
         for partition in &topic.partitions {
             if !seen.insert((&topic.name, partition.partition_index)) {

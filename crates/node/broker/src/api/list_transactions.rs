@@ -3,12 +3,10 @@
 //! v1 adds a duration filter (KIP-994), v2 an id pattern (KIP-1152). The pattern is matched outside the shards' locks,
 //! and only against ids that the client may describe.
 
-use std::collections::BTreeSet;
-
 use chronik_config::re2::Pattern;
 use chronik_coordinator::transaction::{List, Listed, Status};
 use chronik_types::acl::{Operation, ResourceType};
-use chronik_types::{ErrorCode, Name, ProducerId};
+use chronik_types::{ErrorCode, Name, ProducerId, SortedSet};
 use chronik_wire::messages::list_transactions_response::TransactionState;
 use futures_util::future::join_all;
 
@@ -21,7 +19,7 @@ super::serve!(ListTransactionsRequest => async handle);
 
 async fn handle(context: RequestContext, request: Request) -> Response {
     let status = |name: &str| Status::ALL.into_iter().find(|status| status.name() == name);
-    let statuses: BTreeSet<Status> = request.state_filters.iter().filter_map(|name| status(name)).collect();
+    let statuses: SortedSet<Status> = request.state_filters.iter().filter_map(|name| status(name)).collect();
     let is_unknown = |name: &&Name| status(name).is_none() && !UNWRITTEN.contains(&&***name);
     let unknown = request.state_filters.iter().filter(is_unknown).cloned().collect();
     let answer = Response { unknown_state_filters: unknown, ..Default::default() };
@@ -45,7 +43,7 @@ async fn handle(context: RequestContext, request: Request) -> Response {
             Err(code) => return Response { error_code: code, ..answer },
         }
     }
-    let producers: BTreeSet<ProducerId> = request.producer_id_filters.iter().copied().collect();
+    let producers: SortedSet<ProducerId> = request.producer_id_filters.iter().copied().collect();
     states.retain(|listed: &Listed| {
         (producers.is_empty() || producers.contains(&listed.producer))
             && context.may(Operation::Describe, ResourceType::TransactionalId, &listed.id)

@@ -16,7 +16,6 @@
 //!
 //! The topics are encoded straight from the image, and on another thread if they have many partitions.
 
-use std::collections::BTreeSet;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,7 +32,7 @@ use chronik_metadata::cluster::{
 use chronik_metadata::image::MetadataImage;
 use chronik_runtime::wait::WaitOrDeadline;
 use chronik_types::acl::{Operation, ResourceType};
-use chronik_types::{ErrorCode, Name, NodeId, PartitionIndex, TopicId};
+use chronik_types::{ErrorCode, Name, NodeId, PartitionIndex, SortedSet, TopicId};
 use chronik_wire::messages::CreateTopicsRequest;
 use chronik_wire::messages::create_topics_request::CreatableTopic;
 use chronik_wire::messages::metadata_request::MetadataRequestTopic;
@@ -167,7 +166,7 @@ fn by_id_or_name(mut wanted: Vec<MetadataRequestTopic>) -> Vec<MetadataRequestTo
             topic.name = None;
         }
     }
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     wanted.retain(|topic| seen.insert((topic.topic_id, topic.name.clone())));
     wanted
 }
@@ -185,14 +184,14 @@ fn to_create(context: &RequestContext, name: &str) -> Option<CreatableTopic> {
 
 /// Asks the controller to create the missing topics, and returns those that its policy forbids. The caller reads the
 /// others from the image.
-async fn create_missing(context: &RequestContext, wanted: &[MetadataRequestTopic]) -> BTreeSet<Name> {
+async fn create_missing(context: &RequestContext, wanted: &[MetadataRequestTopic]) -> SortedSet<Name> {
     let cluster = context.cluster();
     let image = cluster.image();
     let names = wanted.iter().filter_map(|wanted| wanted.name.as_deref());
     let missing =
         names.filter(|name| check_topic_name(name).is_ok() && image.state.topic_named(name).is_none());
     let topics: Vec<CreatableTopic> = missing.filter_map(|name| to_create(context, name)).collect();
-    let mut forbidden = BTreeSet::new();
+    let mut forbidden = SortedSet::new();
     if topics.is_empty() {
         return forbidden;
     }
@@ -228,7 +227,7 @@ async fn create_missing(context: &RequestContext, wanted: &[MetadataRequestTopic
 }
 
 /// Returns the leaders of the requested topics' partitions, or every broker if `wanted` is `None`.
-fn leaders(state: &ClusterState, wanted: Option<&[MetadataRequestTopic]>) -> BTreeSet<NodeId> {
+fn leaders(state: &ClusterState, wanted: Option<&[MetadataRequestTopic]>) -> SortedSet<NodeId> {
     match wanted {
         None => state.brokers().map(|broker| broker.id).collect(),
         Some(wanted) => {

@@ -9,7 +9,6 @@
 //! A change is answered once this node has applied it, and the brokers that it names have reported their cordons to the
 //! controller, which they do by heartbeat.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,7 +23,7 @@ use chronik_metadata::acl::CLUSTER_NAME;
 use chronik_metadata::cluster::{ClusterState, CommandError, ConfigResource, ResourceKind};
 use chronik_runtime::wait::{unless, until};
 use chronik_types::acl::{Operation, ResourceType};
-use chronik_types::{ErrorCode, Name, NodeId};
+use chronik_types::{ErrorCode, Name, NodeId, SortedMap};
 use chronik_wire::client::{decode_response, encode_request};
 use chronik_wire::messages::{
     AlterConfigsRequest, IncrementalAlterConfigsRequest, alter_configs_response,
@@ -36,7 +35,7 @@ use crate::context::RequestContext;
 use crate::forward;
 use crate::reply::{Reply, Started, parked};
 
-type Overrides = BTreeMap<String, String>;
+type Overrides = SortedMap<String, String>;
 
 const CORDONS: &str = "cordoned.log.dirs";
 /// The longest that an answer waits for its change to take effect.
@@ -217,7 +216,7 @@ async fn validate_all(context: &RequestContext, changes: Vec<Change>) -> Vec<Res
     let ending = changes.iter().enumerate().filter(|(_, change)| {
         change.ends_tiering() && context.may(Operation::AlterConfigs, ResourceType::Topic, &change.name)
     });
-    let ending: BTreeMap<Name, usize> = ending.map(|(at, change)| (change.name.clone(), at)).collect();
+    let ending: SortedMap<Name, usize> = ending.map(|(at, change)| (change.name.clone(), at)).collect();
     let mut verdicts = validate_nodes(context, changes).await;
     for (topic, at) in ending {
         verdicts[at] = chronik_tier_service::switch_off::check(context.replicas(), &topic).await;
@@ -240,7 +239,7 @@ async fn validate_nodes(context: &RequestContext, changes: Vec<Change>) -> Vec<R
     let cluster = Arc::clone(context.cluster());
     let listener = context.client.peer.listener;
     let work = move || {
-        let mut times: BTreeMap<&str, usize> = BTreeMap::new();
+        let mut times: SortedMap<&str, usize> = SortedMap::new();
         for change in changes.iter().filter(|change| is_node(change)) {
             *times.entry(&change.name).or_default() += 1;
         }

@@ -1,14 +1,14 @@
 //! Limits duplicate names in a request. A name is small and its result may be large, so answering every duplicate would
 //! let a small request cost gigabytes.
 
-use std::collections::BTreeSet;
+use chronik_types::SortedSet;
 
 /// How many duplicates in a list are answered; further ones are omitted. Kafka answers all of them.
 const ANSWERED_MAX: usize = 3;
 
 /// Returns a predicate that is called with each name of a list in order, and says whether to answer it.
 pub(super) fn limit_repeats<K: Ord>() -> impl FnMut(K) -> bool {
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     let mut repeats = 0;
     move |name| {
         let is_first = seen.insert(name);

@@ -4,12 +4,10 @@
 //! and Read on each topic. A partition's acknowledgements apply together or not at all, and are answered when their
 //! state is durable. With the final epoch, the records that the member still holds are then released.
 
-use std::collections::BTreeSet;
-
 use chronik_replica::share::Refusal;
 use chronik_share_service::session::FINAL_EPOCH;
 use chronik_share_service::{PartitionId, refusal, rules};
-use chronik_types::ErrorCode;
+use chronik_types::{ErrorCode, SortedSet};
 use chronik_wire::messages::share_acknowledge_response::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareAcknowledgeTopicResponse,
 };
@@ -55,7 +53,7 @@ fn begin(context: &RequestContext, request: &Request) -> Result<Started, Refusal
 
 fn answer(context: &RequestContext, results: Vec<(PartitionId, Result<(), Refusal>)>) -> Response {
     let mut responses = Vec::<ShareAcknowledgeTopicResponse>::new();
-    let mut leaders = BTreeSet::new();
+    let mut leaders = SortedSet::new();
     for (id @ (topic_id, partition_index), result) in results {
         let (error_code, error_message) = outcome(result);
         let mut partition =

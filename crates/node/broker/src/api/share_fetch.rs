@@ -10,7 +10,6 @@
 //! the request adds or acknowledges in, and those with records or an error. Its first batch is sent even if it exceeds
 //! `max_bytes`.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,8 +19,8 @@ use chronik_share_service::queue::Queue;
 use chronik_share_service::session::{FINAL_EPOCH, INITIAL_EPOCH, Session};
 use chronik_share_service::{PartitionId, refusal, rules};
 use chronik_tier::reader::Client;
-use chronik_types::ErrorCode;
 use chronik_types::acl::{Operation, ResourceType};
+use chronik_types::{ErrorCode, SortedMap, SortedSet};
 use chronik_wire::messages::share_fetch_response::{
     AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchableTopicResponse,
 };
@@ -47,7 +46,7 @@ struct Fetch {
     min_bytes: usize,
     /// When the request stops waiting, in monotonic time.
     deadline: Duration,
-    answers: BTreeMap<PartitionId, PartitionData>,
+    answers: SortedMap<PartitionId, PartitionData>,
     has_error: bool,
 }
 
@@ -287,7 +286,7 @@ impl Fetch {
 
     fn answer(self) -> Response {
         let mut responses = Vec::<ShareFetchableTopicResponse>::new();
-        let mut leaders = BTreeSet::new();
+        let mut leaders = SortedSet::new();
         let mut bytes = 0;
         for (id @ (topic_id, _), mut partition) in self.answers {
             let errors = [partition.error_code, partition.acknowledge_error_code];

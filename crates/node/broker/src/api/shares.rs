@@ -1,14 +1,12 @@
 //! What ShareFetch and ShareAcknowledge have in common: who may send them, and how acknowledgements are applied.
 
-use std::collections::BTreeMap;
-
 use chronik_broker_core::coordinators::groups::check_share_groups_enabled;
 use chronik_replica::share::{Acknowledgements, Refusal, Rules};
 use chronik_share_service::session::Session;
 use chronik_share_service::write::Pending;
 use chronik_share_service::{PartitionId, refusal};
 use chronik_types::acl::Operation;
-use chronik_types::{ErrorCode, LeaderEpoch, Name, NodeId, Offset};
+use chronik_types::{ErrorCode, LeaderEpoch, Name, NodeId, Offset, SortedMap};
 use chronik_wire::TopicKey;
 
 use crate::context::RequestContext;
@@ -81,7 +79,7 @@ pub(super) fn acknowledge<'a>(
     may_renew: bool,
     rules: Rules,
 ) -> Acknowledged {
-    let mut by_partition: BTreeMap<PartitionId, Result<Acknowledgements, Refusal>> = BTreeMap::new();
+    let mut by_partition: SortedMap<PartitionId, Result<Acknowledgements, Refusal>> = SortedMap::new();
     for (id, first, last, types) in batches {
         let parsed = by_partition.entry(id).or_insert_with(|| Ok(Acknowledgements::default()));
         if let Ok(Err(refusal)) = parsed.as_mut().map(|parsed| parsed.push(first, last, types, may_renew)) {

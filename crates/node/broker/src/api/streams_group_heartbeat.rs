@@ -7,14 +7,13 @@
 //! The broker creates the topology's missing internal topics if the client may create them. A failure is no error: it
 //! is added to the status `MISSING_INTERNAL_TOPICS`, and the next heartbeat tries again.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use chronik_broker_core::coordinators::groups;
 use chronik_coordinator::group::{GroupError, StreamsHeartbeatReply, StreamsStatus, summarize};
 use chronik_metadata::cluster::{META_TOPIC, PARTITIONS_MAX, check_topic_name, is_internal_topic};
 use chronik_types::acl::Operation;
-use chronik_types::{ErrorCode, Name};
+use chronik_types::{ErrorCode, Name, SortedSet};
 use chronik_wire::messages::CreateTopicsRequest;
 use chronik_wire::messages::create_topics_request::CreatableTopic;
 use chronik_wire::messages::streams_group_heartbeat_request::Topology;
@@ -52,7 +51,7 @@ fn check_topics(context: &RequestContext, topology: &Topology) -> Result<(), Gro
         let internal = of.repartition_source_topics.iter().chain(&of.state_changelog_topics);
         of.source_topics.iter().chain(&of.repartition_sink_topics).chain(internal.map(|topic| &topic.name))
     });
-    let topics: BTreeSet<&Name> = topics.collect();
+    let topics: SortedSet<&Name> = topics.collect();
     let invalid = |message: String| Err(GroupError::with_message(ErrorCode::StreamsInvalidTopology, message));
     // The change feed is internal too, but an application may read it.
     if let Some(name) = topics.iter().find(|name| is_internal_topic(name) && ****name != *META_TOPIC) {

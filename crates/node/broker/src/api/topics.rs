@@ -1,10 +1,9 @@
 //! Topic lookups and wire conversions that several handlers share.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use chronik_metadata::cluster::{ClusterState, META_TOPIC, Topic};
-use chronik_types::{ErrorCode, Name, NodeId, TopicId};
+use chronik_types::{ErrorCode, Name, NodeId, SortedSet, TopicId};
 use chronik_wire::TopicKey;
 
 use crate::context::RequestContext;
@@ -36,7 +35,7 @@ pub(super) fn listed(state: &ClusterState) -> impl Iterator<Item = &Arc<Topic>> 
 /// leader and refresh their metadata instead. Each API has its own type for them, which `endpoint` makes.
 pub(super) fn endpoints<E>(
     context: &RequestContext,
-    leaders: BTreeSet<NodeId>,
+    leaders: SortedSet<NodeId>,
     endpoint: fn(NodeId, Name, i32, Option<Name>) -> E,
 ) -> Vec<E> {
     let found = leaders.into_iter().filter_map(|node_id| {

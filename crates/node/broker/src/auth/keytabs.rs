@@ -1,7 +1,6 @@
 //! Keeps the Kerberos acceptor of each listener up to date with its keytab and with `krb5.conf`. The files are read
 //! periodically, and early when a ticket has an unknown key. If they become unusable, the old keys stay in use.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,6 +11,7 @@ use chronik_config::SaslConfig;
 use chronik_runtime::env::Env;
 use chronik_runtime::wait::{Changes, WaitOrDeadline};
 use chronik_security::sasl::kerberos::{Acceptor, Keytab, Krb5Conf, Krb5Entry};
+use chronik_types::SortedMap;
 use parking_lot::Mutex;
 
 /// The minimum time between two reads, so that clients cannot force frequent ones.
@@ -23,7 +23,7 @@ const WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The acceptors, by listener.
 #[derive(Default)]
-pub(crate) struct Keytabs(Mutex<BTreeMap<Arc<str>, Arc<Source>>>);
+pub(crate) struct Keytabs(Mutex<SortedMap<Arc<str>, Arc<Source>>>);
 
 struct Source {
     sasl: SaslConfig,

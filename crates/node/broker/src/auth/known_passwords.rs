@@ -4,18 +4,18 @@
 //! of a proxy that the users share. A password that was right before is therefore checked in its user's turn. This only
 //! chooses the queue: every password is still checked in full.
 
-use std::collections::BTreeMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::OnceLock;
 
 use chronik_runtime::env::Env;
+use chronik_types::SortedMap;
 use parking_lot::Mutex;
 
 #[derive(Default)]
 pub(crate) struct KnownPasswords {
     salt: OnceLock<u128>,
     /// A short digest for each user who has logged in.
-    digests: Mutex<BTreeMap<String, u32>>,
+    digests: Mutex<SortedMap<String, u32>>,
 }
 
 impl KnownPasswords {

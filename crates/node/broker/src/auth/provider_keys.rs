@@ -1,7 +1,6 @@
 //! Caches the keys that OAuth identity providers sign tokens with. They are fetched on first use, refreshed
 //! periodically, and refreshed early when a token names an unknown key.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,6 +11,7 @@ use chronik_runtime::backoff::Backoff;
 use chronik_runtime::env::Env;
 use chronik_runtime::wait::{Changes, WaitOrDeadline};
 use chronik_security::sasl::bearer::KeySet;
+use chronik_types::SortedMap;
 use parking_lot::Mutex;
 
 /// The minimum time from a successful fetch to the next, so that clients cannot force frequent ones.
@@ -19,7 +19,7 @@ const AGAIN_AFTER: Duration = Duration::from_secs(10);
 
 /// The cached signing keys, by provider URL.
 #[derive(Default)]
-pub(crate) struct ProviderKeys(Mutex<BTreeMap<Arc<str>, Arc<Source>>>);
+pub(crate) struct ProviderKeys(Mutex<SortedMap<Arc<str>, Arc<Source>>>);
 
 #[derive(Default)]
 struct Source {

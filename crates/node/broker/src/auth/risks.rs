@@ -1,6 +1,5 @@
 //! Finds settings and ACLs that work, but may not mean what the operator expects. `chronik doctor` shows them.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use chronik_broker_core::calls::Handlers;
@@ -8,6 +7,7 @@ use chronik_broker_core::cluster::Cluster;
 use chronik_calls::DescribeAccessRisks;
 use chronik_config::{ClientAuth, ListenerSecurity};
 use chronik_security::sasl::Mechanism;
+use chronik_types::SortedSet;
 
 pub(crate) fn add_handler(cluster: &Arc<Cluster>, handlers: &mut Handlers) {
     handlers.add(cluster, |cluster, _, DescribeAccessRisks {}| async move { Ok(find(&cluster)) });
@@ -25,7 +25,7 @@ fn find(cluster: &Cluster) -> Vec<(String, String)> {
     for (name, listener) in config.security.listeners().filter(|(_, listener)| takes_tokens(listener)) {
         let bearer = &listener.sasl.bearer;
         let all = config.security.listeners();
-        let shared: BTreeSet<_> = all.flat_map(|(_, other)| shared_names(listener, other)).collect();
+        let shared: SortedSet<_> = all.flat_map(|(_, other)| shared_names(listener, other)).collect();
         if !shared.is_empty() {
             let exposed = rules.super_users.iter().filter_map(|user| user.strip_prefix("User:"));
             let exposed: Vec<_> = exposed.filter(|user| user.starts_with(&*bearer.user_prefix)).collect();

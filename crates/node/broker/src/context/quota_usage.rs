@@ -1,12 +1,12 @@
 //! What each client has recently used of its quotas, on all of its connections.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_broker_core::limits::rate::{Rate, Tokens};
 use chronik_config::QuotaWindows;
 use chronik_metadata::cluster::quota::{QuotaKey, QuotaScope};
+use chronik_types::SortedMap;
 use parking_lot::Mutex;
 
 /// The recent quota usage of all clients.
@@ -18,14 +18,14 @@ pub(crate) struct QuotaUsage {
 
 /// Per-client state, from which idle clients are evicted as the map grows.
 pub(super) struct ClientMap<K, V> {
-    pub(super) all: BTreeMap<K, V>,
+    pub(super) all: SortedMap<K, V>,
     /// The map size at which idle clients are next evicted.
     evict_at: usize,
 }
 
 impl<K, V> Default for ClientMap<K, V> {
     fn default() -> Self {
-        ClientMap { all: BTreeMap::new(), evict_at: 1000 }
+        ClientMap { all: SortedMap::new(), evict_at: 1000 }
     }
 }
 

@@ -3,11 +3,10 @@
 //! A consumer that returns with the same offset ignores referrals, cannot reach the follower, or was sent back by it.
 //! Another referral would keep it from ever reading. One that has moved on only renews its referral, as clients do.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronik_broker_core::replicas::replication::Key;
-use chronik_types::Offset;
+use chronik_types::{Offset, SortedMap};
 
 /// A consumer that comes back is served this many times as long as it was kept from its records, within the bounds.
 const SERVED_PER_TIME_AWAY: u32 = 10;
@@ -18,7 +17,7 @@ const PARTITIONS_MAX: usize = 4096;
 
 #[derive(Default)]
 pub(crate) struct Referrals {
-    partitions: BTreeMap<Key, Last>,
+    partitions: SortedMap<Key, Last>,
     /// The number of the present fetch, which may examine a partition several times.
     fetch: u32,
     next_eviction: Duration,

@@ -4,13 +4,12 @@
 //! refused and the second arrives with a gap before it. The log judges the second knowing that
 //! ([`chronik_log::Circumstances`]). A transaction needs none of this: it is aborted.
 
-use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
 use chronik_log::REORDERING_MAX;
 use chronik_records::batch::Header;
-use chronik_types::{ErrorCode, PartitionIndex, ProducerEpoch, ProducerId};
+use chronik_types::{ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, SortedMap};
 use chronik_wire::TopicKey;
 
 /// The most batches that a connection remembers. Those that were retried on another broker are never removed singly.
@@ -45,7 +44,7 @@ impl Sequence {
 
 /// For each refused batch, its error and the time of that, under the key of the batch that follows it.
 #[derive(Default)]
-pub(crate) struct RefusedBatches(BTreeMap<u64, (ErrorCode, Duration)>);
+pub(crate) struct RefusedBatches(SortedMap<u64, (ErrorCode, Duration)>);
 
 impl RefusedBatches {
     /// Notes that a batch has arrived. Returns the error of its predecessor, if that was refused just now and has not been

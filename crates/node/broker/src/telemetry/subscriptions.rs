@@ -1,13 +1,12 @@
 //! The subscriptions of the metadata image, with their patterns compiled. They are brought up to date when a client
 //! asks, so a change of metadata costs nothing here.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_broker_core::cluster::Cluster;
 use chronik_config::Subscription;
 use chronik_metadata::cluster::ResourceKind;
-use chronik_types::{Name, Offset};
+use chronik_types::{Name, Offset, SortedMap};
 use imbl::OrdMap;
 use parking_lot::Mutex;
 
@@ -19,7 +18,7 @@ pub(super) struct Subscriptions(Mutex<(Option<Offset>, Arc<Compiled>)>);
 pub(super) struct Compiled {
     /// Increases whenever a subscription changes.
     pub(super) generation: u64,
-    by_name: BTreeMap<Name, Arc<Entry>>,
+    by_name: SortedMap<Name, Arc<Entry>>,
 }
 
 struct Entry {

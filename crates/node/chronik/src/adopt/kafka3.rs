@@ -36,13 +36,13 @@ pub(super) fn examine(state: &ClusterState, node: NodeId, layers: &Layers<'_>, r
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
 
     use chronik_metadata::records::{Change, FeatureRangeRecord, RegisterBrokerRecord};
+    use chronik_types::SortedMap;
 
     use super::*;
 
-    fn differences(max_supported_version: i16, file: &BTreeMap<&str, &str>) -> Vec<String> {
+    fn differences(max_supported_version: i16, file: &SortedMap<&str, &str>) -> Vec<String> {
         let mut state = ClusterState::default();
         let mut report = Report::default();
         let range =
@@ -56,10 +56,10 @@ mod tests {
 
     #[test]
     fn only_a_kafka_3_broker_is_told_about_versions_and_timestamps() {
-        let lines = differences(21, &BTreeMap::new());
+        let lines = differences(21, &SortedMap::new());
         assert!(lines[0].contains("Produce 3, Fetch 4, ListOffsets 1"), "{lines:?}");
         assert!(lines[1].contains("log.message.timestamp.after.max.ms=9223372036854775807"), "{lines:?}");
         assert_eq!(differences(21, &[(AHEAD_MAX, "1000")].into()), lines[..1]);
-        assert!(differences(25, &BTreeMap::new()).is_empty());
+        assert!(differences(25, &SortedMap::new()).is_empty());
     }
 }

@@ -4,15 +4,13 @@
 //! one. Each partition gets its records in order, with acks=all; after a failure the rest is not sent, unless
 //! a record was merely too large.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use chronik_admin::records::Partitioner;
 use chronik_broker::{HttpClient, Meter};
 use chronik_client::Error;
 use chronik_metadata::cluster::Topic;
 use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
-use chronik_types::{ErrorCode, Millis, Name, Offset, PartitionIndex};
+use chronik_types::{ErrorCode, Millis, Name, Offset, PartitionIndex, SortedMap};
 use futures_util::future::join_all;
 
 use crate::call::Call;
@@ -79,7 +77,7 @@ impl Outgoing {
 pub(super) type Sent = Result<(PartitionIndex, Offset), (ErrorCode, Name)>;
 
 /// The batches of each partition, each with the positions of its records in the request.
-pub(super) struct Batches(BTreeMap<PartitionIndex, Vec<(Vec<usize>, Bytes)>>);
+pub(super) struct Batches(SortedMap<PartitionIndex, Vec<(Vec<usize>, Bytes)>>);
 
 impl Batches {
     /// Assigns records to partitions and builds their batches. This may take long.
@@ -89,7 +87,7 @@ impl Batches {
         let count = topic.partitions.len() as i32;
         let partitioner = Partitioner::new(count, None);
         let keyless = rand::random_range(0..count);
-        let mut builders = BTreeMap::<_, Vec<(Vec<usize>, BatchBuilder)>>::new();
+        let mut builders = SortedMap::<_, Vec<(Vec<usize>, BatchBuilder)>>::new();
         for (position, record) in records.iter().enumerate() {
             let Outgoing { partition, timestamp, key, value, headers } = record;
             let key = key.as_deref();

@@ -11,7 +11,6 @@ pub(crate) mod lane;
 mod link;
 pub(crate) mod running_tasks;
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -35,7 +34,7 @@ use chronik_runtime::owner::{Owner, Party};
 use chronik_runtime::panics;
 use chronik_runtime::store::Store;
 use chronik_security::sasl::JaasEntry;
-use chronik_types::{Millis, Name};
+use chronik_types::{Millis, Name, SortedMap};
 use tokio::runtime::Handle;
 use tracing::{Instrument, Span};
 
@@ -191,7 +190,7 @@ impl TokioEnv {
         let url = request.url.to_owned();
         let authorization = request.authorization.map(str::to_owned);
         let tls =
-            BTreeMap::from_iter(request.truststore.map(|path| ("ssl.truststore.location", path.to_owned())));
+            SortedMap::from_iter(request.truststore.map(|path| ("ssl.truststore.location", path.to_owned())));
         let content_type = request.content_type;
         let content = request.body.clone();
         let sent = self.runtime.spawn_blocking(move || {

@@ -5,7 +5,6 @@
 //! rewritten in place. A job marks its line on its own thread before it begins, and all else is written in the
 //! background. Errors are ignored: the file only explains.
 
-use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -13,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_runtime::env::Blocking;
-use chronik_types::Name;
+use chronik_types::{Name, SortedMap};
 use parking_lot::Mutex;
 
 use super::lane::Lane;
@@ -46,7 +45,7 @@ enum Output {
 
 #[derive(Default)]
 struct Lines {
-    by_name: BTreeMap<Name, usize>,
+    by_name: SortedMap<Name, usize>,
     all: Vec<Line>,
     free: Vec<usize>,
 }

@@ -4,7 +4,6 @@
 //! A metric is included only if it means the same as Kafka's. Cluster-wide metrics are reported by every controller, as
 //! in Kafka.
 
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use chronik_broker::Node;
@@ -12,7 +11,7 @@ use chronik_runtime::metrics::{Counter, Family, MetricType, Metrics, Page, Traff
 use chronik_runtime::requests::{Counts, Requests};
 use chronik_runtime::share_state::ShareStateMetrics;
 use chronik_runtime::shares::ShareMetrics;
-use chronik_types::ErrorCode;
+use chronik_types::{ErrorCode, SortedMap};
 use chronik_wire::ApiKey;
 use parking_lot::Mutex;
 
@@ -44,7 +43,7 @@ const NO_FAILED_PRODUCE: &[ErrorCode] = &[
 ];
 
 /// Request latency histograms, by Kafka's request name.
-type Times = BTreeMap<&'static str, Counts>;
+type Times = SortedMap<&'static str, Counts>;
 
 /// Adds the Kafka-named metrics to the metrics page.
 pub(crate) struct KafkaNames {

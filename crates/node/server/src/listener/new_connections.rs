@@ -2,10 +2,10 @@
 //! oldest of them is closed to admit the next client, so clients that only connect cannot lock out those that send
 //! requests.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_types::SortedMap;
 use futures_util::FutureExt;
 use futures_util::future::{AbortHandle, Abortable};
 use parking_lot::Mutex;
@@ -22,7 +22,7 @@ pub(crate) struct NewConnections(Mutex<Silent>);
 struct Silent {
     next: u64,
     /// Each connection's accept time and abort handle, oldest first.
-    by_age: BTreeMap<u64, (Instant, AbortHandle)>,
+    by_age: SortedMap<u64, (Instant, AbortHandle)>,
 }
 
 /// A connection's entry in [`NewConnections`]. Dropping it exempts the connection from eviction.

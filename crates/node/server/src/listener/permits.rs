@@ -3,10 +3,10 @@
 //! A party may hold or wait for all but one of them. Its further connections wait behind its own, not in front of
 //! others.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock, Weak};
 
 use chronik_broker::Party;
+use chronik_types::SortedMap;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -17,7 +17,7 @@ pub(crate) struct Permits {
     count: usize,
     all: Arc<Semaphore>,
     /// The shares of the parties that hold or wait for a permit.
-    shares: Mutex<BTreeMap<Party, Weak<Semaphore>>>,
+    shares: Mutex<SortedMap<Party, Weak<Semaphore>>>,
 }
 
 pub(crate) struct Permit {

@@ -1,7 +1,6 @@
 //! Per-module log levels that can be changed at runtime. Changes are appended as directives to the startup filter.
 
-use std::collections::BTreeMap;
-
+use chronik_types::SortedMap;
 use tracing_subscriber::EnvFilter;
 
 /// The logger whose level applies to modules without one of their own.
@@ -32,13 +31,13 @@ pub(crate) struct Levels {
     /// The filter that the process was started with.
     filter: String,
     /// The levels changed at runtime, by logger.
-    changed: BTreeMap<String, String>,
+    changed: SortedMap<String, String>,
     reload: Reload,
 }
 
 impl Levels {
     pub(crate) fn new(filter: &str, reload: Reload) -> Levels {
-        Levels { filter: filter.to_owned(), changed: BTreeMap::new(), reload }
+        Levels { filter: filter.to_owned(), changed: SortedMap::new(), reload }
     }
 
     /// Returns every logger with its level, in upper case as Kafka reports it.

@@ -1,10 +1,8 @@
 //! The records of `__transaction_state` in Kafka's encoding (`TransactionLogKey`, `TransactionLogValue`).
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 use chronik_types::codec::{DecodeError, Reader, Schema};
-use chronik_types::{Name, TopicPartition};
+use chronik_types::{Name, SortedSet, TopicPartition};
 
 use crate::internal::encoded::{Encoded, encode_key};
 
@@ -115,8 +113,8 @@ impl TransactionLogValue {
     }
 
     /// The partitions of the transaction.
-    pub fn topic_partitions(&self) -> BTreeSet<TopicPartition> {
-        let mut all = BTreeSet::new();
+    pub fn topic_partitions(&self) -> SortedSet<TopicPartition> {
+        let mut all = SortedSet::new();
         for Topic { topic, partitions } in self.partitions.iter().flatten() {
             all.extend(
                 partitions.iter().map(|&partition| TopicPartition { topic: topic.clone(), partition }),

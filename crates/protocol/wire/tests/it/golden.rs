@@ -43,7 +43,7 @@ impl Golden<'_> {
 fn every_message_is_kafkas() {
     #[expect(clippy::disallowed_methods, reason = "a test may be pointed at a larger file")]
     let larger = std::env::var("WIRE_GOLDEN").map(|path| std::fs::read_to_string(path).unwrap());
-    let mut seen = std::collections::BTreeSet::new();
+    let mut seen = chronik_types::SortedSet::new();
     for golden in Golden::parse(larger.as_deref().unwrap_or(KEPT)) {
         macro_rules! by_name {
             ($($request:ident $response:ident),*) => {

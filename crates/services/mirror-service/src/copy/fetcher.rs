@@ -2,7 +2,6 @@
 //!
 //! The next request goes out while the last response is appended and committed, and its own response waits for that.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +15,7 @@ use chronik_runtime::budget::Kept;
 use chronik_runtime::owner::Party;
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::{Wait, unless};
-use chronik_types::{LeaderEpoch, Millis, Name, NodeId, Offset, TopicId};
+use chronik_types::{LeaderEpoch, Millis, Name, NodeId, Offset, SortedMap, SortedSet, TopicId};
 use chronik_wire::messages::{ApiVersionsRequest, FetchRequest, FetchResponse};
 use futures_util::future::{BoxFuture, join_all};
 
@@ -80,15 +79,15 @@ pub(super) struct Fetcher {
     tasks: Option<Arc<Tasks>>,
     pub(super) session: Session,
     /// The source's name and id of each topic, by its id here, and the reverse.
-    names: BTreeMap<TopicId, (Name, TopicId)>,
-    by_name: BTreeMap<Name, TopicId>,
-    by_id: BTreeMap<TopicId, TopicId>,
+    names: SortedMap<TopicId, (Name, TopicId)>,
+    by_name: SortedMap<Name, TopicId>,
+    by_id: SortedMap<TopicId, TopicId>,
     /// Partitions whose position has changed since the last request.
     pub(super) due: Vec<Key>,
     /// Partitions whose fetch offset is below the source's high watermark: the next response should have records.
-    pub(super) behind: BTreeSet<Key>,
+    pub(super) behind: SortedSet<Key>,
     /// Partitions that are to move, each with its next fetcher.
-    pub(super) leaving: BTreeMap<Key, FetcherId>,
+    pub(super) leaving: SortedMap<Key, FetcherId>,
     /// Whether a request is out, or its response is not yet checked.
     pub(super) is_busy: bool,
     pub(super) is_appending: bool,
@@ -153,12 +152,12 @@ impl Fetcher {
             channel: peers.channel(&leader.broker.host, leader.broker.port, purpose),
             tasks,
             session: Session::default(),
-            names: BTreeMap::new(),
-            by_name: BTreeMap::new(),
-            by_id: BTreeMap::new(),
+            names: SortedMap::new(),
+            by_name: SortedMap::new(),
+            by_id: SortedMap::new(),
             due: Vec::new(),
-            behind: BTreeSet::new(),
-            leaving: BTreeMap::new(),
+            behind: SortedSet::new(),
+            leaving: SortedMap::new(),
             is_busy: false,
             is_appending: false,
             probe_at: None,

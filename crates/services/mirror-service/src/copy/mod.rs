@@ -16,7 +16,6 @@ mod recover;
 mod response;
 mod width;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -29,7 +28,7 @@ use chronik_replica::partition::{Partition, persist_starts};
 use chronik_runtime::backoff::Backoff;
 use chronik_runtime::blocking;
 use chronik_runtime::wait::{Wait, unless};
-use chronik_types::{LeaderEpoch, Millis, Offset, PartitionMap, TopicId};
+use chronik_types::{LeaderEpoch, Millis, Offset, PartitionMap, SortedMap, SortedSet, TopicId};
 use futures_util::StreamExt;
 use futures_util::future::{BoxFuture, select};
 use futures_util::stream::FuturesUnordered;
@@ -56,15 +55,15 @@ const BACKLOG_OFFSETS: i64 = 100_000;
 pub(crate) struct Copies {
     copies: PartitionMap<Key, Copy>,
     /// Each topic as it was when its partitions were assigned; `None` if that is to be repeated.
-    topics: BTreeMap<TopicId, (Arc<Topic>, Option<MirroredTopic>)>,
+    topics: SortedMap<TopicId, (Arc<Topic>, Option<MirroredTopic>)>,
     /// The mirror's settings at that time.
     config: Option<Arc<MirrorConfig>>,
-    fetchers: BTreeMap<FetcherId, Fetcher>,
-    widths: BTreeMap<Group, Width>,
+    fetchers: SortedMap<FetcherId, Fetcher>,
+    widths: SortedMap<Group, Width>,
     /// The copies that wait, by when they are due. An entry of an old generation is skipped.
-    waiting: BTreeSet<(Duration, Ticket)>,
+    waiting: SortedSet<(Duration, Ticket)>,
     /// The copies whose log start is to rise when enough is committed.
-    raising: BTreeSet<Key>,
+    raising: SortedSet<Key>,
     next_tick: Duration,
     /// The elapsed time before which the mirror's own limit allows no fetch.
     throttled_until: Duration,
@@ -182,14 +181,14 @@ impl Copy {
     }
 
     /// When the source last said that nothing has changed.
-    fn unchanged(&self, fetchers: &BTreeMap<FetcherId, Fetcher>) -> Option<Millis> {
+    fn unchanged(&self, fetchers: &SortedMap<FetcherId, Fetcher>) -> Option<Millis> {
         let Step::Fetching { fetcher, is_answered: true, .. } = &self.step else { return None };
         fetchers.get(fetcher)?.answered
     }
 
     /// Returns the time up to which no unmoved producer has escaped notice. A topic that does not forward knows that
     /// only while the source has no new records.
-    fn watched_until(&self, fetchers: &BTreeMap<FetcherId, Fetcher>, now: Millis) -> Option<Millis> {
+    fn watched_until(&self, fetchers: &SortedMap<FetcherId, Fetcher>, now: Millis) -> Option<Millis> {
         if self.assigned.is_watched() {
             return Some(now);
         }
@@ -197,7 +196,12 @@ impl Copy {
     }
 
     /// Takes a new assignment, and returns the former one.
-    fn reassign(&mut self, next: Assigned, fetchers: &BTreeMap<FetcherId, Fetcher>, now: Millis) -> Assigned {
+    fn reassign(
+        &mut self,
+        next: Assigned,
+        fetchers: &SortedMap<FetcherId, Fetcher>,
+        now: Millis,
+    ) -> Assigned {
         if self.assigned.is_watched() != next.is_watched() {
             // Only the time for which the source is known to have been quiet counts on.
             let until = self.watched_until(fetchers, now).filter(|_| next.is_watched());
@@ -207,7 +211,7 @@ impl Copy {
         std::mem::replace(&mut self.assigned, next)
     }
 
-    fn gaps(&self, fetchers: &BTreeMap<FetcherId, Fetcher>, now: Millis) -> Gaps {
+    fn gaps(&self, fetchers: &SortedMap<FetcherId, Fetcher>, now: Millis) -> Gaps {
         let settings = self.assigned.partition.settings();
         let is_compacted = settings.topic.cleanup_compact;
         let accepted = if is_compacted { Gaps::Kept } else { Gaps::Filled };

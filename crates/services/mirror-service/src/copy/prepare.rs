@@ -1,7 +1,6 @@
 //! Prepares a partition for fetching, at first and after every error: looks up its leader at the source, and reads its
 //! position from the log. Only the [`History`] is kept from earlier attempts.
 
-use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +15,7 @@ use chronik_metadata::mirror::{EPOCH_GAP, Remedy, SourceTopic};
 use chronik_records::batch::{Entries, Entry, OwnedHeader};
 use chronik_replica::partition::Partition;
 use chronik_runtime::blocking;
-use chronik_types::{LeaderEpoch, Offset, TopicId};
+use chronik_types::{LeaderEpoch, Offset, SortedSet, TopicId};
 
 use super::position::{CopyError, Gap, Mismatch, Position, is_filler};
 use super::recover;
@@ -76,7 +75,7 @@ pub(super) async fn prepare(
     mirror: &Mirror,
     all: Vec<(Assigned, History)>,
 ) -> Vec<Result<Prepared, CopyError>> {
-    let topics: BTreeSet<_> = all.iter().map(|(one, _)| Arc::clone(&one.partition.name.topic)).collect();
+    let topics: SortedSet<_> = all.iter().map(|(one, _)| Arc::clone(&one.partition.name.topic)).collect();
     let refreshed = mirror.source.refresh(topics).await.map_err(|error| explain(&error));
     mirror.report("source", refreshed.clone().err());
     if let Err(error) = refreshed {

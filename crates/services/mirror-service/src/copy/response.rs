@@ -3,7 +3,6 @@
 //! A copy's position advances with the check, ahead of its log. All that is reported advances only with the append. If
 //! that fails, the copy is prepared again, and its part of the next response is dropped.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +10,7 @@ use chronik_broker_core::replicas::replication::Key;
 use chronik_broker_core::replicas::replication::session::is_session_error;
 use chronik_config::MirrorState;
 use chronik_runtime::blocking;
-use chronik_types::Millis;
+use chronik_types::{Millis, SortedSet};
 use futures_util::future::BoxFuture;
 
 use super::apply::{self, Applied, Checked, NotApplied, Received};
@@ -70,8 +69,8 @@ impl Copies {
         if bytes <= bytes_max / 2 {
             let served =
                 parts.iter().filter(|(_, data)| data.records.as_ref().is_some_and(|all| !all.is_empty()));
-            let served: BTreeSet<Key> = served.map(|(key, _)| *key).collect();
-            for key in &fetcher.behind - &served {
+            let served: SortedSet<Key> = served.map(|(key, _)| *key).collect();
+            for key in fetcher.behind.difference(&served).copied().collect::<Vec<_>>() {
                 self.search_gap(mirror, key, running);
             }
         }

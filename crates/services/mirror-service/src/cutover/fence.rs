@@ -1,13 +1,11 @@
 //! The fence: settings under which the source's topics accept transaction markers, but no records.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use chronik_client::Error as ClientError;
 use chronik_client::offsets::{LATEST, Lookup};
 use chronik_config::{AlterOp, Source as ConfigSource};
 use chronik_metadata::cluster::ResourceKind;
 use chronik_metadata::mirror::{FENCE_COMPRESSION, MARKER_BYTES};
-use chronik_types::{ErrorCode, Name};
+use chronik_types::{ErrorCode, Name, SortedMap, SortedSet};
 use chronik_wire::messages::describe_configs_response::DescribeConfigsResult;
 use chronik_wire::messages::{
     AlterConfigsRequest, IncrementalAlterConfigsRequest, alter_configs_request,
@@ -61,7 +59,7 @@ async fn apply(mirror: &Mirror, topics: &[Name], settings: impl Fn(&Name) -> Set
     let source = &mirror.source;
     configure(source, topics, &settings, false).await?;
     let partitions = offsets::list(source, topics, Lookup::at(LATEST)).await?.into_keys();
-    let leaders: BTreeSet<_> =
+    let leaders: SortedSet<_> =
         partitions.filter_map(|at| Some(source.leader(&by_name(&at)).ok()?.broker.id)).collect();
     let is_set = |topic: &DescribeConfigsResult| {
         let [(_, Some(wanted)), _] = settings(&topic.resource_name) else { return true };
@@ -133,7 +131,7 @@ async fn alter(
     let mut resources = Vec::new();
     for (topic, entries) in survey::describe(source, topics, None).await? {
         let own = entries?.into_iter().filter(|one| one.config_source == ConfigSource::Topic as i8);
-        let mut all: BTreeMap<_, _> = own.map(|one| (one.name, one.value)).collect();
+        let mut all: SortedMap<_, _> = own.map(|one| (one.name, one.value)).collect();
         all.extend(settings(&topic).into_iter().map(|(key, value)| (key.into(), value.map(Into::into))));
         all.retain(|_, value| value.is_some());
         let configs = all

@@ -7,12 +7,11 @@
 //! transaction below them has ended; the mirror has committed all of that; offsets and transactional ids are copied;
 //! and the source has appended nothing but transaction markers since its ends were read.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronik_config::MirrorState::{self, Fencing, Forwarding, Moved, Stopping, Unfencing};
 use chronik_metadata::mirror::PartitionStatus;
-use chronik_types::{Offset, TopicPartition};
+use chronik_types::{Offset, SortedMap, TopicPartition};
 
 use crate::error::Error;
 
@@ -28,9 +27,9 @@ const QUIET_PERIOD: Duration = Duration::from_millis(150);
 /// How often fencing may fail before the cut-over is given up.
 const FAILURES_MAX: u32 = 3;
 
-pub(super) type Offsets = BTreeMap<TopicPartition, Offset>;
+pub(super) type Offsets = SortedMap<TopicPartition, Offset>;
 /// Every partition of the mirror's topics, with its status if its leader has reported one.
-pub(super) type Statuses = BTreeMap<TopicPartition, Option<PartitionStatus>>;
+pub(super) type Statuses = SortedMap<TopicPartition, Option<PartitionStatus>>;
 
 /// Why an attempt has failed.
 #[derive(Debug, thiserror::Error)]

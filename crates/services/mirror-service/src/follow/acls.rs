@@ -10,7 +10,6 @@
 //! The members of a group of users are not copied, since they would get its rights on this cluster's own topics.
 //! While a copied DENY for a group would miss one of them, no new right is copied and no DENY is removed.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use chronik_calls::CopyMirrorAcls;
@@ -18,8 +17,8 @@ use chronik_config::{MirrorConfig, MirrorState, RegistryConfig};
 use chronik_metadata::acl::{Acl, WILDCARD};
 use chronik_metadata::mirror::SourceAcl;
 use chronik_runtime::wait::unless;
-use chronik_types::Name;
 use chronik_types::acl::{Operation, PatternType, Permission, ResourceType};
+use chronik_types::{Name, SortedSet};
 
 use super::{follows_group, local, remote};
 use crate::error::{Error, is_retriable};
@@ -53,7 +52,7 @@ async fn copy(mirror: &Mirror) -> Result<(), Error> {
     mirror.probe_source().await.map_err(unreadable)?;
     let source = remote::acls(&mirror.source).await.map_err(unreadable)?;
     let literal = |resource, name| (resource, PatternType::Literal, name);
-    let mut known = BTreeSet::new();
+    let mut known = SortedSet::new();
     let has_wildcard = |resource| source.iter().any(|acl| acl.resource == resource && is_wildcard(acl));
     for broker in remote::brokers(&mirror.source) {
         for resource in [ResourceType::Group, ResourceType::TransactionalId] {
@@ -84,7 +83,7 @@ async fn copy(mirror: &Mirror) -> Result<(), Error> {
     let wanted = select(&source, known, &view.config, schemas)?;
     let exists = |acl: &Acl| state.acls_of(acl.resource, &acl.name).any(|known| **known == *acl);
     let mut missing: Vec<&Acl> = wanted.iter().filter(|acl| !exists(acl)).collect();
-    let denied: BTreeSet<&str> = wanted.iter().filter_map(Acl::denied_group).collect();
+    let denied: SortedSet<&str> = wanted.iter().filter_map(Acl::denied_group).collect();
     let members = remote::missing_members(&mirror.source, state, denied).await.map_err(unreadable)?;
     missing.retain(|acl| members.is_empty() || acl.permission == Permission::Deny);
     let members =
@@ -128,7 +127,7 @@ async fn withhold(
     mirror: &Mirror,
     missing: &mut Vec<&Acl>,
     resource: ResourceType,
-    local: impl Future<Output = Result<BTreeSet<String>, Error>>,
+    local: impl Future<Output = Result<SortedSet<String>, Error>>,
 ) -> Result<(), Error> {
     let allows = |acl: &Acl| acl.resource == resource && acl.permission == Permission::Allow;
     if !missing.iter().any(|acl| allows(acl)) {
@@ -187,10 +186,10 @@ fn narrow(acl: &Acl, (resource, pattern, name): &Target) -> Option<Acl> {
 /// transactional ids. `schemas` is the registry's topic.
 fn select(
     source: &[Acl],
-    mut known: BTreeSet<Target>,
+    mut known: SortedSet<Target>,
     config: &MirrorConfig,
     schemas: &str,
-) -> Result<BTreeSet<Acl>, Error> {
+) -> Result<SortedSet<Acl>, Error> {
     let is_by_name = |acl: &&Acl| matches!(acl.resource, ResourceType::Group | ResourceType::TransactionalId);
     known.extend(source.iter().filter(is_by_name).map(|acl| (acl.resource, acl.pattern, acl.name.clone())));
     // A prefix is followed only if every group with it is.
@@ -204,7 +203,7 @@ fn select(
         (ResourceType::Group, PatternType::Prefixed) => covers(name),
         _ => true,
     });
-    let mut wanted = BTreeSet::new();
+    let mut wanted = SortedSet::new();
     for acl in source {
         let own = (acl.resource, acl.pattern, acl.name.clone());
         if known.contains(&own) {
@@ -233,7 +232,8 @@ fn select(
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
+
+    use chronik_types::SortedMap;
 
     use super::*;
 
@@ -241,13 +241,13 @@ mod tests {
     fn no_copy_reaches_beyond_what_is_mirrored() {
         use PatternType::{Literal, Prefixed};
         use ResourceType::{Cluster, Group, Topic, TransactionalId};
-        let settings = BTreeMap::from([
+        let settings = SortedMap::from([
             ("chronik.mirror.m.bootstrap.servers", "a:1"),
             ("chronik.mirror.m.groups", "app*"),
         ]);
         let config = MirrorConfig::named("m", &settings).unwrap();
         let known = [(Topic, "orders"), (Group, "app-1"), (Group, "other"), (TransactionalId, "tx")];
-        let known = BTreeSet::from(known.map(|(resource, name)| (resource, Literal, Name::from(name))));
+        let known = SortedSet::from(known.map(|(resource, name)| (resource, Literal, Name::from(name))));
         let acl = |resource, pattern, name: &str| Acl {
             resource,
             pattern,

@@ -3,7 +3,6 @@
 //! It waits for all topics, since any of them may have the output that was committed with an offset. A partition that is
 //! paused, failed, gone from the source or without a leader is not waited for, and its own offsets stay as they are.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use chronik_client::Error as ClientError;
@@ -13,7 +12,7 @@ use chronik_client::topic_client::Retry;
 use chronik_config::MirrorState;
 use chronik_metadata::mirror::PartitionStatus;
 use chronik_runtime::backoff::Backoff;
-use chronik_types::{ErrorCode, Name, NodeId, Offset, TopicId, TopicPartition};
+use chronik_types::{ErrorCode, Name, NodeId, Offset, SortedMap, SortedSet, TopicId, TopicPartition};
 
 use super::RETRY_PAUSE;
 use crate::error::{Error, is_retriable};
@@ -38,11 +37,11 @@ pub(super) enum Trigger {
     /// The group's first member joins here, so this is the last copy.
     Arrival,
     /// These topics are about to take writes, and all their batches have been copied.
-    Cutover(BTreeSet<Name>),
+    Cutover(SortedSet<Name>),
 }
 
 /// An offset for each of some partitions.
-pub(super) type Ends = BTreeMap<TopicPartition, Offset>;
+pub(super) type Ends = SortedMap<TopicPartition, Offset>;
 
 #[derive(Debug, PartialEq, Eq)]
 enum CatchUp {
@@ -66,7 +65,11 @@ fn compare(state: MirrorState, status: Option<&PartitionStatus>, end: Offset, is
 
 /// Waits for the copy. Returns the highest offset that each partition may get. `needed` has the topics whose offsets
 /// have changed.
-pub(super) async fn wait(mirror: &Mirror, needed: &BTreeSet<Name>, trigger: &Trigger) -> Result<Ends, Error> {
+pub(super) async fn wait(
+    mirror: &Mirror,
+    needed: &SortedSet<Name>,
+    trigger: &Trigger,
+) -> Result<Ends, Error> {
     let view = mirror.view();
     let mut topics = match trigger {
         Trigger::Cutover(topics) => topics.clone(),
@@ -120,7 +123,7 @@ pub(super) async fn wait(mirror: &Mirror, needed: &BTreeSet<Name>, trigger: &Tri
             asked = mirror.env().elapsed();
         }
         let view = mirror.view();
-        let names: BTreeSet<Name> = pending.keys().map(|one| one.topic.clone()).collect();
+        let names: SortedSet<Name> = pending.keys().map(|one| one.topic.clone()).collect();
         let statuses = mirror.partitions(&Vec::from_iter(names)).await.unwrap_or_default();
         let is_overdue = mirror.env().elapsed() > began + ARRIVAL_TIMEOUT;
         pending.retain(|one, end| {
@@ -155,8 +158,8 @@ pub(super) async fn wait(mirror: &Mirror, needed: &BTreeSet<Name>, trigger: &Tri
 }
 
 /// Returns the topics of `moved` that the source has created again. Its offsets in those belong to other records.
-async fn replaced_at_source(mirror: &Mirror, moved: &[TopicPartition]) -> Result<BTreeSet<Name>, Error> {
-    let names: BTreeSet<Name> = moved.iter().map(|one| one.topic.clone()).collect();
+async fn replaced_at_source(mirror: &Mirror, moved: &[TopicPartition]) -> Result<SortedSet<Name>, Error> {
+    let names: SortedSet<Name> = moved.iter().map(|one| one.topic.clone()).collect();
     if names.is_empty() {
         return Ok(names);
     }
@@ -214,7 +217,7 @@ async fn known_ends(
     // The route remembers what the source lacks or hides. A broker that copies no batches has no other reason to ask again.
     let is_unknown = |one: &PartitionRef| mirror.source.leader(one).is_err();
     let unknown = partitions.iter().zip(&named).filter(|(_, named)| is_unknown(named));
-    let unknown: BTreeSet<Name> = unknown.map(|(one, _)| one.topic.clone()).collect();
+    let unknown: SortedSet<Name> = unknown.map(|(one, _)| one.topic.clone()).collect();
     let refreshed = mirror.source.refresh(unknown).await;
     let mut problem =
         refreshed.err().map(|error| Error::at_source("the partitions cannot be listed", &error));
@@ -256,7 +259,7 @@ async fn include_markers(mirror: &Mirror, ends: &mut Ends) -> Result<(), Error> 
 /// Returns where the copies of moved partitions have ended. The source's logs go on with the markers of the transactions
 /// that meet its fence, and the offsets of those belong to other records here.
 async fn final_offsets(mirror: &Mirror, partitions: Vec<TopicPartition>) -> Result<Ends, Error> {
-    let names: BTreeSet<Name> = partitions.iter().map(|one| one.topic.clone()).collect();
+    let names: SortedSet<Name> = partitions.iter().map(|one| one.topic.clone()).collect();
     let statuses = mirror.partitions(&Vec::from_iter(names)).await.unwrap_or_default();
     let cut = |one: TopicPartition| match statuses
         .get(&one.topic)

@@ -1,6 +1,5 @@
 //! Copies the offsets of the groups that this broker coordinates: read, wait at the [`barrier`], write what differs.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +10,7 @@ use chronik_config::MirrorState;
 use chronik_coordinator::group::{
     CopiedOffset, CopyOffsets, CopyShareOffsets, GroupReply, GroupRequest, Groups, RewindOffsets,
 };
-use chronik_types::{ErrorCode, LeaderEpoch, Name, Offset, TopicPartition};
+use chronik_types::{ErrorCode, LeaderEpoch, Name, Offset, SortedMap, SortedSet, TopicPartition};
 use chronik_wire::messages::AlterShareGroupOffsetsRequest;
 use chronik_wire::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
@@ -31,8 +30,8 @@ use crate::status::has_recovered;
 pub(super) const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 const GROUPS: CoordinatorTopic = CoordinatorTopic::GROUPS;
 
-type Offsets = BTreeMap<TopicPartition, CopiedOffset>;
-type Changes = BTreeMap<TopicPartition, Option<CopiedOffset>>;
+type Offsets = SortedMap<TopicPartition, CopiedOffset>;
+type Changes = SortedMap<TopicPartition, Option<CopiedOffset>>;
 
 /// The offsets of some groups at the source, all read after `began`.
 pub(super) struct Snapshot {
@@ -87,7 +86,7 @@ fn changes(copied: &Offsets, source: &Position, limit: impl Fn(&TopicPartition) 
 struct Local {
     copied: Offsets,
     /// The topics in which it no longer follows.
-    own: BTreeSet<Name>,
+    own: SortedSet<Name>,
 }
 
 impl Local {
@@ -165,7 +164,7 @@ pub(super) async fn copy_all(mirror: &Mirror, trigger: &Trigger) -> Result<(), E
         listed.retain(|group| mirror.coordinates(GROUPS, &group.group_id));
     }
     if problems.is_empty() {
-        let names: BTreeSet<_> =
+        let names: SortedSet<_> =
             found.iter().flat_map(|(_, listed)| listed).map(|one| &one.group_id).collect();
         let is_kept =
             |name: &Name, group: &mut Group| names.contains(name) || group.snapshot > snapshot.number;
@@ -186,9 +185,9 @@ pub(super) async fn copy_all(mirror: &Mirror, trigger: &Trigger) -> Result<(), E
 }
 
 /// Returns the groups to ask for even if the source does not list them: those with copies, and those that are named.
-fn known_here(mirror: &Mirror, view: &View) -> BTreeSet<Name> {
+fn known_here(mirror: &Mirror, view: &View) -> SortedSet<Name> {
     let named = view.config.groups.iter().filter(|pattern| !pattern.contains(['*', '?']));
-    let mut names: BTreeSet<Name> = named.map(|name| name.as_str().into()).collect();
+    let mut names: SortedSet<Name> = named.map(|name| name.as_str().into()).collect();
     let is_read_only = |topic: &str| view.state_of(topic).is_some_and(MirrorState::is_read_only);
     for shard in mirror.coordinators.engine.shards::<Groups>().all() {
         shard.inspect(|groups| {
@@ -249,13 +248,13 @@ async fn read(
 /// Commits the offsets of a snapshot, once the mirror has the records that they refer to.
 pub(super) async fn copy(mirror: &Mirror, snapshot: &Snapshot, trigger: &Trigger) -> Result<(), Error> {
     let view = mirror.view();
-    let mut needed = BTreeSet::new();
+    let mut needed = SortedSet::new();
     let mut changed = Vec::new();
     let mut writes = Vec::new();
     for read in &snapshot.groups {
         let changes =
             Local::of(mirror, read).map(|local| local.changes(&view, read, None)).unwrap_or_default();
-        let mut topics: BTreeSet<Name> = changes.into_keys().map(|at| at.topic).collect();
+        let mut topics: SortedSet<Name> = changes.into_keys().map(|at| at.topic).collect();
         if let Trigger::Cutover(moving) = trigger {
             topics.retain(|topic| moving.contains(topic));
         }

@@ -1,6 +1,5 @@
 //! Asks all coordinators of this cluster for the groups and transactional ids that a source's could be mistaken for.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronik_broker_core::calls::Handlers;
@@ -10,19 +9,19 @@ use chronik_calls::{Call, ListLocalGroups, ListLocalTransactionalIds};
 use chronik_coordinator::engine::Coordinator;
 use chronik_coordinator::group::Groups;
 use chronik_coordinator::transaction::TransactionShard;
-use chronik_types::{ErrorCode, PartitionIndex, ProducerId};
+use chronik_types::{ErrorCode, PartitionIndex, ProducerId, SortedMap, SortedSet};
 use futures_util::future::try_join_all;
 
 use crate::error::Error;
 use crate::mirror::Mirror;
 
-type NamesByShard = BTreeMap<PartitionIndex, Vec<String>>;
+type NamesByShard = SortedMap<PartitionIndex, Vec<String>>;
 
 pub(crate) fn add_handlers(coordinators: &Arc<Coordinators>, handlers: &mut Handlers) {
     handlers.add(coordinators, |coordinators, _, ListLocalGroups { mirror }| async move {
         let image = coordinators.cluster.image();
         let mirrored = image.state.mirrored_topics().filter(|(_, of)| *of.mirror == *mirror);
-        let mirrored: BTreeSet<&str> = mirrored.map(|(name, _)| &**name).collect();
+        let mirrored: SortedSet<&str> = mirrored.map(|(name, _)| &**name).collect();
         let is_local = |topic: &str| !mirrored.contains(topic);
         Ok(list(&coordinators, CoordinatorTopic::GROUPS, |groups: &Groups| {
             let consumers = groups.state().groups_with_offsets().filter_map(|(name, offsets)| {
@@ -55,7 +54,7 @@ fn list<C: Coordinator>(
 }
 
 /// Returns the groups that read a topic which is not the mirror's.
-pub(super) async fn groups(mirror: &Mirror) -> Result<BTreeSet<String>, Error> {
+pub(super) async fn groups(mirror: &Mirror) -> Result<SortedSet<String>, Error> {
     ask(mirror, CoordinatorTopic::GROUPS, &ListLocalGroups { mirror: mirror.name.to_string() }).await
 }
 
@@ -63,7 +62,7 @@ pub(super) async fn groups(mirror: &Mirror) -> Result<BTreeSet<String>, Error> {
 pub(super) async fn transactional_ids(
     mirror: &Mirror,
     producer: Option<ProducerId>,
-) -> Result<BTreeSet<String>, Error> {
+) -> Result<SortedSet<String>, Error> {
     let call = ListLocalTransactionalIds { producer_id: producer.map(|id| id.0) };
     ask(mirror, CoordinatorTopic::TRANSACTIONS, &call).await
 }
@@ -73,13 +72,13 @@ async fn ask(
     mirror: &Mirror,
     topic: CoordinatorTopic,
     call: &impl Call<Answer = NamesByShard>,
-) -> Result<BTreeSet<String>, Error> {
+) -> Result<SortedSet<String>, Error> {
     let image = mirror.cluster().image();
-    let Some(topic) = image.state.topic_named(topic.name) else { return Ok(BTreeSet::new()) };
-    let leaders: BTreeSet<_> = topic.partitions.values().map(|partition| partition.leader).collect();
+    let Some(topic) = image.state.topic_named(topic.name) else { return Ok(SortedSet::new()) };
+    let leaders: SortedSet<_> = topic.partitions.values().map(|partition| partition.leader).collect();
     let answers = try_join_all(leaders.into_iter().map(|leader| mirror.ask(leader, call))).await?;
     if !topic.partitions.keys().all(|index| answers.iter().any(|answer| answer.contains_key(index))) {
         return Err(Error::at_coordinator(&topic.name, ErrorCode::CoordinatorLoadInProgress));
     }
-    Ok(answers.into_iter().flat_map(BTreeMap::into_values).flatten().collect())
+    Ok(answers.into_iter().flat_map(SortedMap::into_values).flatten().collect())
 }

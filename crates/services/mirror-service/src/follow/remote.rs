@@ -2,7 +2,6 @@
 //!
 //! They go to the brokers of the last Metadata response, which the caller has asked for, and so has checked.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,7 +16,9 @@ use chronik_coordinator::transaction::{Import, Status};
 use chronik_metadata::acl::Acl;
 use chronik_metadata::cluster::{ClusterState, ResourceKind};
 use chronik_metadata::mirror::{SourceAcl, parse_acl};
-use chronik_types::{ErrorCode, LeaderEpoch, Millis, Name, Offset, PartitionIndex, TopicPartition};
+use chronik_types::{
+    ErrorCode, LeaderEpoch, Millis, Name, Offset, PartitionIndex, SortedMap, SortedSet, TopicPartition,
+};
 use chronik_wire::api::ApiKey;
 use chronik_wire::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use chronik_wire::messages::list_groups_response::ListedGroup;
@@ -51,11 +52,11 @@ pub(crate) enum KeyType {
 /// Where a group is at the source.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Position {
-    pub(crate) offsets: BTreeMap<TopicPartition, CopiedOffset>,
+    pub(crate) offsets: SortedMap<TopicPartition, CopiedOffset>,
     /// The partitions for which there was no answer, such as those with an offset in an open transaction.
-    pub(crate) unknown: BTreeSet<TopicPartition>,
+    pub(crate) unknown: SortedSet<TopicPartition>,
     /// For a share group: how many offsets are not finished, if the source says.
-    pub(crate) lags: BTreeMap<TopicPartition, i64>,
+    pub(crate) lags: SortedMap<TopicPartition, i64>,
 }
 
 impl Position {
@@ -159,7 +160,7 @@ pub(super) async fn all_groups(source: &Source) -> Result<Vec<ListedGroup>, Erro
 }
 
 /// Lists the resources of a kind that can have settings; of groups, those that have some (KIP-1142).
-pub(crate) async fn configured(source: &Source, kind: ResourceKind) -> Result<BTreeSet<Name>, Error> {
+pub(crate) async fn configured(source: &Source, kind: ResourceKind) -> Result<SortedSet<Name>, Error> {
     let broker = source.brokers().any().await?;
     let resource_types = match kind {
         _ if serves(&broker, ApiKey::ListConfigResources, (1, i16::MAX)) => vec![kind.code()],
@@ -241,14 +242,14 @@ pub(crate) async fn share_offsets(
     groups: &[Name],
 ) -> Vec<Result<Position, Error>> {
     let first = stored_share_offsets(broker, groups).await;
-    let drained: BTreeSet<TopicPartition> = first.iter().flatten().flat_map(Position::drained).collect();
+    let drained: SortedSet<TopicPartition> = first.iter().flatten().flat_map(Position::drained).collect();
     if drained.is_empty() {
         return first;
     }
     let partitions: Vec<_> = drained.iter().map(by_name).collect();
     let lookup = Lookup { is_committed: true, ..Lookup::at(LATEST) };
     let ends = source.client.offsets(&partitions, lookup, Retry::within(TIMEOUT / 10)).await;
-    let ends: BTreeMap<_, _> = drained.into_iter().zip(ends).collect();
+    let ends: SortedMap<_, _> = drained.into_iter().zip(ends).collect();
     let mut all = stored_share_offsets(broker, groups).await;
     for position in all.iter_mut().flatten() {
         for at in position.drained() {
@@ -292,7 +293,7 @@ async fn stored_share_offsets(broker: &Arc<Channel>, groups: &[Name]) -> Vec<Res
 /// Returns the answer for each group. One that the source has left out must not look like one without offsets.
 fn in_order(
     groups: &[Name],
-    mut answers: Result<BTreeMap<Name, Result<Position, Error>>, Error>,
+    mut answers: Result<SortedMap<Name, Result<Position, Error>>, Error>,
 ) -> Vec<Result<Position, Error>> {
     let answer = |group: &Name| match &mut answers {
         Ok(answers) => answers.remove(group).unwrap_or(Err(ErrorCode::UnknownServerError.into())),
@@ -443,7 +444,7 @@ pub(crate) async fn acls(source: &Source) -> Result<Vec<Acl>, Error> {
 pub(crate) async fn missing_members(
     source: &Source,
     here: &ClusterState,
-    groups: BTreeSet<&str>,
+    groups: SortedSet<&str>,
 ) -> Result<Vec<(String, String)>, Error> {
     if groups.is_empty() {
         return Ok(Vec::new());

@@ -1,6 +1,5 @@
 //! Copies the settings of the groups that this broker coordinates, until a group is used here.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use chronik_broker_core::coordinators::topics::CoordinatorTopic;
@@ -10,7 +9,7 @@ use chronik_config::stored::{CopiedSettings, Stored};
 use chronik_config::{Grant, MirrorState, NoOverrides, Scope, Source as ConfigSource, describe_group, find};
 use chronik_metadata::cluster::{ConfigResource, ResourceKind};
 use chronik_runtime::wait::unless;
-use chronik_types::{ErrorCode, Name};
+use chronik_types::{ErrorCode, Name, SortedMap, SortedSet};
 
 use super::{follows_group, remote};
 use crate::error::{Error, is_retriable};
@@ -25,13 +24,13 @@ const CHANGED_MAX: usize = 100;
 /// These decide when a share group gives up a record, so they follow even where the source's brokers set them.
 const INHERITED: [&str; 2] = ["share.delivery.count.limit", "share.record.lock.duration.ms"];
 
-type Settings = BTreeMap<String, String>;
+type Settings = SortedMap<String, String>;
 
 /// The source's groups that may have settings.
 #[derive(Default)]
 pub(crate) struct Candidates {
-    pub(crate) all: BTreeSet<Name>,
-    pub(crate) shares: BTreeSet<Name>,
+    pub(crate) all: SortedSet<Name>,
+    pub(crate) shares: SortedSet<Name>,
     /// Why groups that have nothing but settings cannot be listed.
     pub(crate) unlisted: Option<ClientError>,
 }
@@ -40,7 +39,7 @@ impl Candidates {
     pub(crate) async fn list(source: &Source) -> Result<Candidates, ClientError> {
         let listed = remote::all_groups(source).await?;
         let shares = listed.iter().filter(|one| &*one.protocol_type == "share");
-        let shares: BTreeSet<Name> = shares.map(|one| one.group_id.clone()).collect();
+        let shares: SortedSet<Name> = shares.map(|one| one.group_id.clone()).collect();
         let (mut all, unlisted) = match remote::configured(source, ResourceKind::Group).await {
             Ok(names) => (names, None),
             Err(error) if is_retriable(&error) => return Err(error),
@@ -59,7 +58,7 @@ impl Candidates {
     pub(crate) async fn read(
         &self,
         mirror: &Mirror,
-    ) -> Result<BTreeMap<Name, Result<Settings, ErrorCode>>, ClientError> {
+    ) -> Result<SortedMap<Name, Result<Settings, ErrorCode>>, ClientError> {
         let names: Vec<Name> = self.all.iter().cloned().collect();
         let mut described = describe_resources(&mirror.source, ResourceKind::Group, &names, None).await?;
         let defaults = mirror.cluster().with_layers(&mirror.view().image, |layers| {
@@ -121,7 +120,7 @@ pub(super) async fn copy_last(mirror: &Mirror, group: &Name) -> Result<(), Error
     if !has_work(&mirror.view()) {
         return Ok(());
     }
-    let all = BTreeSet::from([group.clone()]);
+    let all = SortedSet::from([group.clone()]);
     match copy(mirror, &Candidates { shares: all.clone(), all, unlisted: None }).await {
         Err(error) if error.is_retriable() => Err(error),
         _ => Ok(()),

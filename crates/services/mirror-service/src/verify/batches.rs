@@ -4,7 +4,6 @@
 //! mirror upgrades old formats. Whether a record that one side lacks was its key's last shows only later in the log, so
 //! the caller keeps track of those keys.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
 
@@ -15,7 +14,7 @@ use chronik_client::fetch::{DECOMPRESSED_BYTES_MAX, Fetched};
 use chronik_client::offsets::EARLIEST;
 use chronik_records::batch::{BatchError, Entry, Records, decompress};
 use chronik_runtime::blocking;
-use chronik_types::{ErrorCode, Offset, TopicPartition};
+use chronik_types::{ErrorCode, Offset, SortedMap, SortedSet, TopicPartition};
 use futures_util::future::join;
 
 use super::logs::{fetch, look_up};
@@ -113,7 +112,7 @@ fn compare_fetched(
     }
     let theirs = digests(&theirs, &range)?;
     let own = digests(&own, &range)?;
-    for &offset in theirs.keys().chain(own.keys()).collect::<BTreeSet<_>>() {
+    for &offset in theirs.keys().chain(own.keys()).collect::<SortedSet<_>>() {
         if compared.keys.len() == KEYS_MAX {
             compared.next = offset;
             break;
@@ -149,7 +148,7 @@ fn compare_fetched(
 
 /// Returns the batches that have offsets below `end`, each with whether a reader of committed records gets it.
 fn entries(fetched: &Fetched, end: Offset) -> Vec<(Entry<'_>, bool)> {
-    let visible: BTreeSet<Offset> = fetched.batches().map(|batch| batch.entry().next_offset()).collect();
+    let visible: SortedSet<Offset> = fetched.batches().map(|batch| batch.entry().next_offset()).collect();
     let mut next = fetched.from;
     let below = fetched.entries().take_while(|entry| std::mem::replace(&mut next, entry.next_offset()) < end);
     below.map(|entry| (entry, visible.contains(&entry.next_offset()))).collect()
@@ -158,8 +157,8 @@ fn entries(fetched: &Fetched, end: Offset) -> Vec<(Entry<'_>, bool)> {
 fn digests(
     entries: &[(Entry<'_>, bool)],
     range: &Range<Offset>,
-) -> Result<BTreeMap<Offset, Digest>, BatchError> {
-    let mut digests = BTreeMap::new();
+) -> Result<SortedMap<Offset, Digest>, BatchError> {
+    let mut digests = SortedMap::new();
     for &(entry, is_visible) in entries {
         let mut upgraded = Bytes::new();
         let batch = entry.to_batch(&mut upgraded, DECOMPRESSED_BYTES_MAX)?;

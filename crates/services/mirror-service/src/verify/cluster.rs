@@ -1,14 +1,12 @@
 //! Compares what belongs to neither a topic nor a group: ACLs, logins, quotas, transactions and the brokers' settings.
 
-use std::collections::BTreeSet;
-
 use chronik_calls::mirror::{Impact, UNLISTED, Verdict};
 use chronik_client::Error as ClientError;
 use chronik_config::{MirrorConfig, Source as ConfigSource, describe_broker, describe_client_metrics};
 use chronik_metadata::acl::{Acl, WILDCARD};
 use chronik_metadata::cluster::{ConfigResource, QuotaEntity, ResourceKind};
 use chronik_types::acl::{PatternType, Permission, ResourceType};
-use chronik_types::{ErrorCode, Name};
+use chronik_types::{ErrorCode, Name, SortedSet};
 use chronik_wire::messages::describe_configs_response::DescribeConfigsResourceResult;
 use chronik_wire::messages::{
     DescribeClientQuotasRequest, DescribeDelegationTokenRequest, DescribeUserScramCredentialsRequest,
@@ -53,8 +51,8 @@ impl Verifier<'_> {
         topics.retain(|name| self.mirror.cluster().internal_topic(name).is_none());
         self.own_acls(&source.iter().collect(), &topics);
         let state = &self.view.image.state;
-        let all: BTreeSet<Acl> = state.acls().filter_map(|record| Acl::from_record(record)).collect();
-        let mut groups = BTreeSet::new();
+        let all: SortedSet<Acl> = state.acls().filter_map(|record| Acl::from_record(record)).collect();
+        let mut groups = SortedSet::new();
         for acl in &source {
             let applies = |topic: &&Name| match acl.pattern {
                 _ if acl.resource != ResourceType::Topic => false,
@@ -85,7 +83,7 @@ impl Verifier<'_> {
 
     /// Reports the ACLs that only this cluster has: denials, copies of rights that the source has revoked, and as notes
     /// all others that apply to `topics`.
-    fn own_acls(&mut self, source: &BTreeSet<&Acl>, topics: &[Name]) {
+    fn own_acls(&mut self, source: &SortedSet<&Acl>, topics: &[Name]) {
         let state = &self.view.image.state;
         let copied = state.copied_acls(&self.mirror.name);
         let is_at_source = |acl: &Acl, name: &str| {
@@ -94,7 +92,7 @@ impl Verifier<'_> {
             patterns
                 .any(|(pattern, name)| source.contains(&Acl { pattern, name: name.into(), ..acl.clone() }))
         };
-        let mut extra = BTreeSet::new();
+        let mut extra = SortedSet::new();
         for topic in topics {
             let own = state.acls_of(ResourceType::Topic, topic).map(|acl| Acl::clone(acl));
             extra.extend(own.filter(|acl| !is_at_source(acl, topic)));

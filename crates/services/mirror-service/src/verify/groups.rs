@@ -1,15 +1,13 @@
 //! Reads the source's groups, and compares their settings. The command compares their offsets, since it reads those of
 //! this cluster with its user's rights.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use chronik_broker_core::coordinators::topics::CoordinatorTopic;
 use chronik_calls::DescribeMirrors;
 use chronik_calls::mirror::{Impact, SourceGroup, UNLISTED, Verdict};
 use chronik_client::offsets::EARLIEST;
 use chronik_config::{GrantKind, Scope, describe_group};
 use chronik_metadata::cluster::{ConfigResource, ResourceKind};
-use chronik_types::{ErrorCode, Name, NodeId, TopicPartition};
+use chronik_types::{ErrorCode, Name, NodeId, SortedMap, SortedSet, TopicPartition};
 use chronik_wire::api::ApiKey;
 
 use super::logs::{Copied, look_up};
@@ -26,12 +24,12 @@ impl Verifier<'_> {
         let source = &self.mirror.source;
         let topics = self.own_topics();
         let copied = self.copied(&topics).await?;
-        let topics = BTreeSet::from_iter(topics);
+        let topics = SortedSet::from_iter(topics);
         for broker in remote::brokers(source) {
             let listed = remote::list_groups(&broker).await?;
             let stateless = listed.iter().filter(|one| one.group_state.is_empty());
             let stateless: Vec<_> = stateless.map(|one| one.group_id.clone()).collect();
-            let active = BTreeSet::from_iter(remote::with_members(&broker, &stateless).await?);
+            let active = SortedSet::from_iter(remote::with_members(&broker, &stateless).await?);
             for is_share in [false, true] {
                 let of_type: Vec<_> =
                     listed.iter().filter(|one| (&*one.protocol_type == "share") == is_share).collect();
@@ -81,18 +79,19 @@ impl Verifier<'_> {
         let query = DescribeMirrors { mirror: Some(mirror.name.to_string()), topics: None };
         let active: Vec<_> =
             self.view.image.state.brokers().filter(|it| it.is_active()).map(|it| it.id).collect();
-        let mut moved = BTreeSet::new();
+        let mut moved = SortedSet::new();
         for broker in active {
             let groups = mirror.ask(broker, &query).await?.into_iter().flat_map(|status| status.groups);
             moved.extend(groups.filter(|one| one.has_moved).map(|one| one.group));
         }
         let queues: Vec<_> =
             self.found.groups.iter_mut().filter(|one| one.is_share && moved.contains(&one.name)).collect();
-        let partitions: BTreeSet<_> = queues.iter().flat_map(|group| group.offsets.keys().cloned()).collect();
+        let partitions: SortedSet<_> =
+            queues.iter().flat_map(|group| group.offsets.keys().cloned()).collect();
         let named: Vec<_> =
             partitions.iter().map(|(topic, index)| TopicPartition::new(&**topic, *index)).collect();
         let starts = look_up(&mirror.source.client, &named, EARLIEST).await;
-        let starts: BTreeMap<_, _> = partitions.into_iter().zip(starts).collect();
+        let starts: SortedMap<_, _> = partitions.into_iter().zip(starts).collect();
         for (at, offset) in queues.into_iter().flat_map(|group| &mut group.offsets) {
             if starts[at].as_ref().is_ok_and(|start| *offset <= start.0) {
                 *offset = 0;
@@ -105,8 +104,8 @@ impl Verifier<'_> {
         &mut self,
         mut group: SourceGroup,
         position: &Position,
-        topics: &BTreeSet<Name>,
-        copied: &BTreeMap<TopicPartition, Copied>,
+        topics: &SortedSet<Name>,
+        copied: &SortedMap<TopicPartition, Copied>,
     ) {
         for at in position.unknown.iter().filter(|at| topics.contains(&at.topic)) {
             let text = format!("the source does not show its offset in {at}");
@@ -150,7 +149,7 @@ impl Verifier<'_> {
     }
 
     /// `topics` are the source's.
-    fn compare_group(&mut self, name: &Name, settings: &BTreeMap<String, String>, topics: &BTreeSet<Name>) {
+    fn compare_group(&mut self, name: &Name, settings: &SortedMap<String, String>, topics: &SortedSet<Name>) {
         let image = self.mirror.cluster().image();
         let resource = ConfigResource::new(ResourceKind::Group, name.clone());
         let own = image.state.config(&resource).cloned().unwrap_or_default();

@@ -1,6 +1,5 @@
 //! Compares both ends of each log. Offsets that hold only markers, or that compaction has emptied, are no difference.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -11,7 +10,7 @@ use chronik_client::offsets::{EARLIEST, LATEST, Lookup};
 use chronik_client::topic_client::{Retry, TopicClient};
 use chronik_config::MirrorState;
 use chronik_records::batch::Entry;
-use chronik_types::{ErrorCode, Name, Offset, TopicPartition};
+use chronik_types::{ErrorCode, Name, Offset, SortedMap, TopicPartition};
 use futures_util::future::join_all;
 
 use super::Verifier;
@@ -57,7 +56,7 @@ pub(super) struct Copied {
 
 impl Verifier<'_> {
     /// Leaves out the partitions whose leaders do not answer.
-    pub(super) async fn copied(&self, topics: &[Name]) -> Result<BTreeMap<TopicPartition, Copied>, Error> {
+    pub(super) async fn copied(&self, topics: &[Name]) -> Result<SortedMap<TopicPartition, Copied>, Error> {
         let statuses: Vec<_> =
             self.mirror.partitions(topics).await?.into_values().flatten().flatten().collect();
         let partitions: Vec<_> =

@@ -1,14 +1,12 @@
 //! Compares tables. A mirror copies none: the table here is built from the records that were copied, so it lacks the
 //! rows whose records had expired, and has those that were erased at the source.
 
-use std::collections::BTreeMap;
-
 use chronik_calls::mirror::{Impact, Verdict};
 use chronik_calls::table::{State, Status};
 use chronik_calls::{DescribeTables, Refusal};
 use chronik_config::{TableConfig, TableMode};
 use chronik_metadata::cluster::{ConfigResource, TABLES_TOPIC};
-use chronik_types::{ErrorCode, Name, NodeId, Offset};
+use chronik_types::{ErrorCode, Name, NodeId, Offset, SortedMap};
 
 use super::Verifier;
 use crate::error::Error;
@@ -48,10 +46,10 @@ impl Verifier<'_> {
     }
 
     /// Returns the source's tables by their ids. Only Chronik has any.
-    async fn source_tables(&self) -> Result<BTreeMap<String, Status>, Error> {
+    async fn source_tables(&self) -> Result<SortedMap<String, Status>, Error> {
         let source = &self.mirror.source;
         let catalog = source.metadata(Some(&[TABLES_TOPIC.into()])).await?.topics;
-        let mut tables = BTreeMap::new();
+        let mut tables = SortedMap::new();
         if catalog.iter().all(|topic| topic.error_code == ErrorCode::UnknownTopicOrPartition) {
             return Ok(tables);
         }
@@ -71,7 +69,7 @@ impl Verifier<'_> {
     }
 
     /// Returns the tables of this cluster's topics, by topic.
-    async fn own_tables(&self) -> Result<BTreeMap<String, Status>, Error> {
+    async fn own_tables(&self) -> Result<SortedMap<String, Status>, Error> {
         let active: Vec<_> =
             self.view.image.state.brokers().filter(|it| it.is_active()).map(|it| it.id).collect();
         let mut tables = Vec::new();

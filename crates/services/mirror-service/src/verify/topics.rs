@@ -1,14 +1,12 @@
 //! Compares which topics there are, their settings, and the schemas' topic.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use chronik_calls::mirror::{Impact, UNLISTED, Verdict};
 use chronik_config::{
     MirrorConfig, RegistryConfig, Schedule, Scope, Source as ConfigSource, describe_topic, find,
 };
 use chronik_metadata::cluster::{ConfigResource, ResourceKind};
 use chronik_metadata::mirror::{MARKER_BYTES, can_be_mirrored};
-use chronik_types::{ErrorCode, Name, TopicId};
+use chronik_types::{ErrorCode, Name, SortedMap, SortedSet, TopicId};
 use chronik_wire::messages::MetadataRequest;
 use chronik_wire::messages::describe_configs_response::DescribeConfigsResourceResult;
 use chronik_wire::messages::metadata_request::MetadataRequestTopic;
@@ -47,7 +45,7 @@ impl Verifier<'_> {
         let wanted = self.topics.clone().unwrap_or_else(|| vec!["*".to_owned()]);
         let (patterns, names): (Vec<_>, Vec<_>) =
             wanted.into_iter().partition(|one| one.contains(['*', '?']));
-        let names = BTreeSet::from_iter(names);
+        let names = SortedSet::from_iter(names);
         let is_wanted = |name: &str| names.contains(name) || is_named(&patterns, name);
         // This list also has the topics that the login may not describe.
         let configured = remote::configured(source, ResourceKind::Topic).await.ok();
@@ -160,7 +158,7 @@ impl Verifier<'_> {
     fn compare_settings(&mut self, topic: &Name, entries: &[DescribeConfigsResourceResult]) {
         let image = &self.view.image;
         let own = image.state.config(&ConfigResource::topic(topic.clone())).into_iter().flatten();
-        let mut own: BTreeMap<_, _> = own.map(|(key, value)| (key.to_string(), value.to_string())).collect();
+        let mut own: SortedMap<_, _> = own.map(|(key, value)| (key.to_string(), value.to_string())).collect();
         self.view.topics[topic].restore_limit(&mut own);
         let keys: Vec<&str> = entries.iter().map(|entry| &*entry.name).collect();
         let own =

@@ -3,7 +3,7 @@
 //! Whoever may read a schema may also read the schemas that it refers to, because it is of no use without
 //! them. In return, a new schema may refer only to what its author may read.
 
-use std::collections::BTreeSet;
+use chronik_types::SortedSet;
 
 use super::call::{Call, describe};
 use crate::error::{Code, Error};
@@ -53,7 +53,7 @@ pub fn may_read(state: &State, access: &dyn Access, version: &Version) -> bool {
 /// Like [`may_read`], but answers no once `goes_on` does.
 fn may_read_while(state: &State, access: &dyn Access, version: &Version, goes_on: impl Fn() -> bool) -> bool {
     let mut open = Vec::new();
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     let mut next = Some(version);
     while let Some(version) = next.filter(|_| goes_on()) {
         if access.may(Right::Describe, Some(name::topic_of(&version.subject))) {

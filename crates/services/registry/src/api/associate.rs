@@ -2,9 +2,9 @@
 //!
 //! The changes to one resource succeed or fail together. A response lists only the associations that changed.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use chronik_types::SortedSet;
 use uuid::Builder;
 
 use super::associations::{self, TOPIC, invalid};
@@ -84,7 +84,7 @@ fn change(call: &mut Call<'_>, fields: Fields<'_>, operation: Option<&'static st
     }
     let changed = call.attempt(keeps, |call| {
         let mut changed = Vec::new();
-        let mut seen = BTreeSet::new();
+        let mut seen = SortedSet::new();
         for entry in entries {
             let kind = entry.text("associationType")?.unwrap_or_else(|| "value".to_owned());
             let own = entry.choice("opType", &["CREATE", "UPSERT", "DELETE"])?;

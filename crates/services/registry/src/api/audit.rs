@@ -3,9 +3,8 @@
 //! No route says whether it is audited, so none can forget it: every request that writes a record is, and so is one
 //! that was granted a right to change something and then failed. Registering a schema that exists is neither.
 
-use std::collections::BTreeSet;
-
 use chronik_schema::Json;
+use chronik_types::SortedSet;
 
 use super::Right;
 use super::call::Call;
@@ -47,7 +46,7 @@ const SHOWN: [&str; 17] = [
 #[derive(Debug)]
 pub struct Audited {
     /// The rights that the request has used, each on a topic or else on the cluster.
-    pub rights: BTreeSet<(Right, Option<String>)>,
+    pub rights: SortedSet<(Right, Option<String>)>,
     /// The method and the target, and then the settings in the body.
     pub values: Vec<String>,
 }

@@ -2,10 +2,10 @@
 
 use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use chronik_schema::{Json, Schema};
+use chronik_types::SortedSet;
 
 use super::{Caller, Request, Right};
 use crate::error::{Code, Error};
@@ -24,7 +24,7 @@ pub(super) struct Call<'a> {
     /// Whether a part of a batch was refused.
     pub(super) is_partial: bool,
     /// The rights to change something that the request has been granted, each with its topic.
-    pub(super) rights_used: RefCell<BTreeSet<(Right, Option<String>)>>,
+    pub(super) rights_used: RefCell<SortedSet<(Right, Option<String>)>>,
     /// The bytes of the response so far.
     pub(super) shown: Cell<usize>,
     pub(super) shown_max: usize,

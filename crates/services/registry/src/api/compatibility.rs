@@ -5,11 +5,11 @@
 //! would break, where, and what to do. Hazards, which other registries let pass, are warnings, unless the
 //! config has `chronikStrict`.
 
-use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::sync::Arc;
 
 use chronik_schema::{Checks, Incompatibility, Json};
+use chronik_types::SortedSet;
 
 use super::call::Call;
 use super::lookup::Candidate;
@@ -86,7 +86,7 @@ fn compare(call: &Call<'_>, config: &Config, new: &Candidate, version: &Version,
     }
 }
 
-fn reserved(content: &Content) -> BTreeSet<&str> {
+fn reserved(content: &Content) -> SortedSet<&str> {
     let names = content.property(Metadata::RESERVED).unwrap_or_default().split(',');
     names.map(str::trim).filter(|name| !name.is_empty()).collect()
 }

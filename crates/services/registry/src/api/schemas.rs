@@ -1,9 +1,9 @@
 //! `/schemas`: reads by id and by GUID, and the listing of all versions.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronik_schema::{Format, Json};
+use chronik_types::{SortedMap, SortedSet};
 use uuid::Uuid;
 
 use super::call::Call;
@@ -78,7 +78,7 @@ pub(super) fn text_by_id(call: &mut Call<'_>) -> Result<Response, Error> {
 fn uses<'a>(call: &'a Call<'_>) -> Result<Vec<&'a Arc<Version>>, Error> {
     let with_deleted = call.flag("deleted");
     let visible = with_id(call)?.0.iter().filter(|version| with_deleted || !version.is_deleted);
-    let by_subject: BTreeMap<_, _> = visible.map(|version| (&version.subject, version)).collect();
+    let by_subject: SortedMap<_, _> = visible.map(|version| (&version.subject, version)).collect();
     call.page(by_subject.into_values().filter(|version| call.may_describe(&version.subject)), usize::MAX)
 }
 
@@ -119,11 +119,11 @@ pub(super) fn types(_: &mut Call<'_>) -> Result<Response, Error> {
 pub(super) fn list(call: &mut Call<'_>) -> Result<Response, Error> {
     let state = &*call.state;
     let prefix = call.qualified(call.parameter("subjectPrefix").unwrap_or_default());
-    let mut aliases: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    let mut aliases: SortedMap<String, Vec<&str>> = SortedMap::new();
     for (alias, subject) in state.aliases().filter(|_| call.flag("aliases")) {
         aliases.entry(subject).or_default().extend(Some(alias).filter(|alias| call.may_describe(alias)));
     }
-    let mut associated: BTreeMap<&str, Vec<&Association>> = BTreeMap::new();
+    let mut associated: SortedMap<&str, Vec<&Association>> = SortedMap::new();
     let by_association = ["associationType", "resourceType", "lifecycle"]
         .into_iter()
         .any(|name| call.parameter(name).is_some());
@@ -134,7 +134,7 @@ pub(super) fn list(call: &mut Call<'_>) -> Result<Response, Error> {
     let by_alias =
         aliases.iter().filter(|(_, aliases)| aliases.iter().any(|alias| matches_prefix(alias, &prefix)));
     let subjects = state.subjects(&prefix).map(|(subject, _)| subject);
-    let subjects: BTreeSet<&str> = subjects.chain(by_alias.map(|(subject, _)| &**subject)).collect();
+    let subjects: SortedSet<&str> = subjects.chain(by_alias.map(|(subject, _)| &**subject)).collect();
     let with_deleted = call.flag("deleted");
     let latest_only = call.flag("latestOnly");
     let versions = subjects

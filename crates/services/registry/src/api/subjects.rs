@@ -1,9 +1,9 @@
 //! Reads of subjects, their versions, and contexts.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use chronik_schema::Json;
+use chronik_types::SortedSet;
 
 use super::call::Call;
 use super::view::Shape;
@@ -93,7 +93,7 @@ pub(super) fn text(call: &mut Call<'_>) -> Result<Response, Error> {
 pub(super) fn referrers(call: &mut Call<'_>) -> Result<Response, Error> {
     let with_deleted = call.flag("deleted");
     let referrers = call.state.referrers(find(call, true)?).filter(|by| with_deleted || !by.is_deleted);
-    let ids: BTreeSet<_> = referrers.map(|by| (by.id, by.context())).collect();
+    let ids: SortedSet<_> = referrers.map(|by| (by.id, by.context())).collect();
     Ok(Response::ok(Json::array(call.page(ids.iter().map(|(id, _)| id.0), usize::MAX)?)))
 }
 

@@ -3,10 +3,9 @@
 //! Reading is as tolerant as Confluent's: a null is an absent member, unknown members are ignored, and a
 //! scalar is converted where that loses nothing (`7` for a string, `"7"` for a number).
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use chronik_schema::Json;
 use chronik_schema::json::Members;
+use chronik_types::{SortedMap, SortedSet};
 
 use crate::error::{Code, Error};
 
@@ -98,12 +97,12 @@ impl<'a> Fields<'a> {
         self.items(name)?.iter().map(|item| text(name, item)).collect()
     }
 
-    pub(crate) fn set(self, name: &str) -> Result<BTreeSet<String>, Error> {
-        self.texts(name).map(BTreeSet::from_iter)
+    pub(crate) fn set(self, name: &str) -> Result<SortedSet<String>, Error> {
+        self.texts(name).map(SortedSet::from_iter)
     }
 
     /// Reads an object whose members are strings.
-    pub(crate) fn map(self, name: &str) -> Result<BTreeMap<String, String>, Error> {
+    pub(crate) fn map(self, name: &str) -> Result<SortedMap<String, String>, Error> {
         let read = |map: Fields<'_>| {
             let present = map.0.iter().filter(|(_, value)| !value.is_null());
             present.map(|(key, value)| Ok((key.clone(), text(key, value)?))).collect()
@@ -146,7 +145,7 @@ impl Object {
     pub(crate) fn with_map<T>(
         self,
         name: &str,
-        map: &BTreeMap<String, T>,
+        map: &SortedMap<String, T>,
         json: impl Fn(&T) -> Json,
     ) -> Object {
         let members = map.iter().map(|(key, value)| (key.as_str(), json(value)));

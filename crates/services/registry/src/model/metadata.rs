@@ -1,8 +1,7 @@
 //! The metadata of a schema: tags of its fields, and properties. It is part of the schema's identity.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use chronik_schema::Json;
+use chronik_types::{SortedMap, SortedSet};
 use md5::{Digest, Md5};
 
 use super::fields::{Fields, Object};
@@ -11,10 +10,10 @@ use crate::error::Error;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Metadata {
     /// The tags of each field path.
-    pub tags: BTreeMap<String, BTreeSet<String>>,
-    pub properties: BTreeMap<String, String>,
+    pub tags: SortedMap<String, SortedSet<String>>,
+    pub properties: SortedMap<String, String>,
     /// The names of properties that Confluent encrypts if it has a secret. We store them as they come.
-    pub sensitive: BTreeSet<String>,
+    pub sensitive: SortedSet<String>,
 }
 
 impl Metadata {

@@ -1,7 +1,6 @@
 //! The rules of a data contract. Clients run them; the registry checks their form and stores them.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use chronik_types::{SortedMap, SortedSet};
 use md5::{Digest, Md5};
 
 use super::fields::{Fields, Object};
@@ -29,8 +28,8 @@ struct Rule {
     mode: Option<&'static str>,
     /// The rule's `type`, such as `CEL` or `ENCRYPT`.
     executor: Option<String>,
-    tags: BTreeSet<String>,
-    params: BTreeMap<String, String>,
+    tags: SortedSet<String>,
+    params: SortedMap<String, String>,
     expr: Option<String>,
     on_success: Option<String>,
     on_failure: Option<String>,
@@ -60,7 +59,7 @@ impl RuleSet {
     /// Checks the form of a rule set that is to be stored.
     pub(crate) fn check(&self) -> Result<(), Error> {
         for ((phase, modes), rules) in PHASES.iter().zip(&self.phases) {
-            let mut names = BTreeSet::new();
+            let mut names = SortedSet::new();
             for rule in rules {
                 let name = rule.name.as_deref().unwrap_or_default();
                 let problem =
@@ -76,14 +75,14 @@ impl RuleSet {
     /// Appends the rules of `later`, which replace those of the same name.
     pub(crate) fn merged(mut self, later: RuleSet) -> RuleSet {
         for (rules, later) in self.phases.iter_mut().zip(later.phases) {
-            let replaced: BTreeSet<_> = later.iter().map(|rule| rule.name.as_deref()).collect();
+            let replaced: SortedSet<_> = later.iter().map(|rule| rule.name.as_deref()).collect();
             rules.retain(|rule| !replaced.contains(&rule.name.as_deref()));
             rules.extend(later);
         }
         RuleSet { enable_at: later.enable_at.or(self.enable_at), ..self }
     }
 
-    pub(crate) fn remove(&mut self, names: &BTreeSet<String>) {
+    pub(crate) fn remove(&mut self, names: &SortedSet<String>) {
         for rules in &mut self.phases {
             rules.retain(|rule| rule.name.as_ref().is_none_or(|name| !names.contains(name)));
         }

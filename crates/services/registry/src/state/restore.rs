@@ -3,7 +3,7 @@
 //! Of two records with the same key, the younger one wins. So a restore can be repeated, follows the original's
 //! changes, and undoes none that were made since.
 
-use std::collections::BTreeMap;
+use chronik_types::SortedMap;
 
 use super::{Decoded, State, Version};
 use crate::error::{Code, Error};
@@ -26,7 +26,7 @@ pub struct Logged {
 #[derive(Default)]
 pub struct History {
     state: State,
-    latest: BTreeMap<Key, Logged>,
+    latest: SortedMap<Key, Logged>,
 }
 
 impl History {

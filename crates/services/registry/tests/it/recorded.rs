@@ -2,13 +2,13 @@
 //!
 //! Times and generated ids are ignored, errors are compared by their code, and incompatibilities by their kinds.
 
-use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
 use chronik_registry::Record;
 use chronik_registry::api::{Everything, Response, negotiate};
 use chronik_schema::Json;
+use chronik_types::SortedSet;
 
 use crate::registry::Registry;
 
@@ -31,7 +31,7 @@ fn kinds(messages: &Json) -> Json {
         let after = after.trim_start_matches(|char: char| !char.is_ascii_uppercase());
         after.split(|char: char| !char.is_ascii_uppercase() && char != '_').next().unwrap().to_owned()
     };
-    Json::array(text.split("errorType").skip(1).map(kind).collect::<BTreeSet<_>>())
+    Json::array(text.split("errorType").skip(1).map(kind).collect::<SortedSet<_>>())
 }
 
 /// Removes what differs between runs, and the wording of messages.
@@ -140,7 +140,7 @@ fn replay(mut registry: Registry, path: &Path, report: &mut String) -> usize {
 fn answers_and_records_are_confluents() {
     let mut report = String::new();
     let mut steps = 0;
-    let files: BTreeSet<_> =
+    let files: SortedSet<_> =
         testdata().join("transcripts").read_dir().unwrap().map(|entry| entry.unwrap().path()).collect();
     for path in files {
         steps += replay(Registry::default(), &path, &mut report);

@@ -1,11 +1,11 @@
 //! A registry in memory: its topic, and the fold of it.
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
 
 use chronik_registry::api::{self, Access, Caller, Everything, Request, Response, Settings};
 use chronik_registry::{Record, State};
 use chronik_schema::Json;
+use chronik_types::SortedMap;
 
 #[derive(Default)]
 pub(crate) struct Registry {
@@ -35,7 +35,7 @@ impl Registry {
 
     /// Returns a registry that starts on this one's topic after a compaction that has also dropped tombstones.
     pub(crate) fn compacted(&self) -> Registry {
-        let last: BTreeMap<_, _> =
+        let last: SortedMap<_, _> =
             self.topic.iter().enumerate().map(|(at, record)| (&record.key, at)).collect();
         let mut registry = Registry::default();
         for (at, record) in self.topic.iter().enumerate() {

@@ -1,12 +1,11 @@
 //! Follows the committed records of the schedule: adds them to the buffer, and carries out their cancellations.
 
-use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
 
 use chronik_calls::headers::{self, Position, Request};
 use chronik_client::fetch::{DECOMPRESSED_BYTES_MAX, Fetched};
 use chronik_records::batch::{Codec, Entry as LogEntry, Record};
-use chronik_types::{ErrorCode, Millis, Offset};
+use chronik_types::{ErrorCode, Millis, Offset, SortedMap};
 
 use super::Store;
 use super::entry::{self, Content, Entry, NameHash};
@@ -214,7 +213,7 @@ impl Store {
     /// Of the rejected records with one id, only the newest is kept.
     async fn add_rejected(&mut self, log: &impl Log, entries: &[u8]) -> Result<(), Fault> {
         let entries: Vec<_> = Entry::all(entries).collect();
-        let mut known = BTreeMap::new();
+        let mut known = SortedMap::new();
         for entry in &entries {
             if let Some(name) = entry.indexed_name() {
                 known.extend(self.latest(log, name).await?.map(|latest| (name, latest)));

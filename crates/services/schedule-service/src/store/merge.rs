@@ -1,16 +1,17 @@
 //! Reads the tables and the buffer as one sequence, in the order of delivery.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap};
+use std::collections::BinaryHeap;
 
 use chronik_calls::headers::Position;
+use chronik_types::SortedMap;
 
 use super::entry::Entry;
 use super::log::{Fault, Log};
 use super::table::Table;
 
 /// The entries that are in no table yet.
-pub(super) type Buffer = BTreeMap<Position, Box<[u8]>>;
+pub(super) type Buffer = SortedMap<Position, Box<[u8]>>;
 
 /// One pass, which consumes the tables' entries and leaves the buffer as it is.
 pub(super) struct Merge<'a> {

@@ -21,11 +21,9 @@ mod table;
 mod tests;
 mod unstable;
 
-use std::collections::BTreeMap;
-
 use chronik_calls::headers::Position;
 use chronik_calls::schedule::{NEVER, Pending, SHOWN_BYTES_MAX, Select};
-use chronik_types::{Millis, Offset};
+use chronik_types::{Millis, Offset, SortedMap};
 
 use self::entry::{Entry, NameHash};
 pub(crate) use self::log::{Fault, Log};
@@ -112,7 +110,7 @@ pub(crate) struct Store {
     pub(crate) limits: Limits,
     buffer: Buffer,
     /// For each name, the position of the latest entry that was buffered since the last flush.
-    names: BTreeMap<NameHash, Position>,
+    names: SortedMap<NameHash, Position>,
     buffer_bytes: usize,
     /// Oldest first. None is exhausted.
     tables: Vec<Table>,
@@ -141,7 +139,7 @@ impl Store {
         Store {
             limits,
             buffer: Buffer::new(),
-            names: BTreeMap::new(),
+            names: SortedMap::new(),
             buffer_bytes: 0,
             tables: Vec::new(),
             steps: Vec::new(),

@@ -3,14 +3,12 @@
 //! A *round* is one batch for each partition of the target, with a new producer epoch and sequence 0. It is
 //! checkpointed before it is sent, so a new leader can send it again, and the target drops the duplicates.
 
-use std::collections::BTreeMap;
-
 use bytes::{Buf, BufMut, Bytes, TryGetError};
 use chronik_calls::headers::Position;
 use chronik_calls::schedule::NEVER;
 use chronik_config::Partitioner;
 use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
-use chronik_types::{Millis, PartitionIndex, ProducerEpoch, ProducerId, TopicId};
+use chronik_types::{Millis, PartitionIndex, ProducerEpoch, ProducerId, SortedMap, TopicId};
 use uuid::Uuid;
 
 use super::entry::{self, Content, Entry};
@@ -36,7 +34,7 @@ pub(crate) struct Round {
 pub(crate) enum Outcome {
     Delivered,
     /// It was refused for these records, each given by its index, with the reason.
-    Invalid(BTreeMap<usize, String>),
+    Invalid(SortedMap<usize, String>),
     /// It was refused for its content, but the response names no record.
     Refused(String),
 }
@@ -86,9 +84,9 @@ impl Outbox {
     }
 
     /// Returns the round's batches, stamped with `now`. One that would be larger than `bytes_max` is compressed.
-    pub(crate) fn batches(&self, now: Millis, bytes_max: usize) -> BTreeMap<PartitionIndex, Bytes> {
-        let Some((round, count)) = self.round else { return BTreeMap::new() };
-        let mut batches = BTreeMap::new();
+    pub(crate) fn batches(&self, now: Millis, bytes_max: usize) -> SortedMap<PartitionIndex, Bytes> {
+        let Some((round, count)) = self.round else { return SortedMap::new() };
+        let mut batches = SortedMap::new();
         let mut headers = Vec::new();
         for entry in self.entries().take(count as usize) {
             let (Content { key, value, .. }, all) = entry.content();
@@ -106,12 +104,12 @@ impl Outbox {
 
     /// Ends the round. The records of a partition without an outcome stay. Returns the number of delivered records,
     /// and a reason if some are rejected.
-    pub(crate) fn settle(&mut self, outcomes: &BTreeMap<PartitionIndex, Outcome>) -> (u64, Option<String>) {
+    pub(crate) fn settle(&mut self, outcomes: &SortedMap<PartitionIndex, Outcome>) -> (u64, Option<String>) {
         let Some((round, count)) = self.round.take() else { return (0, None) };
         let entries = std::mem::take(&mut self.entries);
         let places: Vec<_> =
             Entry::all(&entries).take(count as usize).map(|entry| round.partition_of(entry)).collect();
-        let mut sizes = BTreeMap::new();
+        let mut sizes = SortedMap::new();
         for place in &places {
             sizes.entry(*place).or_insert((0, 0)).1 += 1;
         }

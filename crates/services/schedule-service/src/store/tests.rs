@@ -1,13 +1,14 @@
 //! The store beside a model that keeps every pending record in one map, with a new leader after any append.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use chronik_calls::headers;
 use chronik_client::fetch::Fetched;
 use chronik_records::batch::{BatchBuilder, Compression, NewRecord, Validated};
-use chronik_types::{ErrorCode, LeaderEpoch, PartitionIndex, ProducerEpoch, ProducerId, TopicId};
+use chronik_types::{
+    ErrorCode, LeaderEpoch, PartitionIndex, ProducerEpoch, ProducerId, SortedMap, SortedSet, TopicId,
+};
 use futures_util::FutureExt;
 use parking_lot::Mutex;
 use proptest::prelude::*;
@@ -21,7 +22,7 @@ struct Memory(Mutex<Batches>);
 #[derive(Default)]
 struct Batches {
     /// By the offset after each.
-    all: BTreeMap<Offset, Bytes>,
+    all: SortedMap<Offset, Bytes>,
     start: Offset,
     end: Offset,
     /// The leader dies after so many more appends.
@@ -124,14 +125,14 @@ struct World {
     now: Millis,
     epochs: i16,
     /// The number and the id of each pending record.
-    model: BTreeMap<Position, (u32, Option<u8>)>,
+    model: SortedMap<Position, (u32, Option<u8>)>,
     positions: Vec<Position>,
     /// The numbers that have left the model for the outbox, and are not settled yet.
-    outgoing: BTreeMap<u32, i64>,
+    outgoing: SortedMap<u32, i64>,
     /// What the target did with each round, by its epoch.
-    rounds: BTreeMap<i16, Outcome>,
-    refused: BTreeSet<u32>,
-    ids: BTreeMap<u32, u8>,
+    rounds: SortedMap<i16, Outcome>,
+    refused: SortedSet<u32>,
+    ids: SortedMap<u32, u8>,
 }
 
 fn number(entry: Entry<'_>) -> u32 {
@@ -312,12 +313,12 @@ async fn new_world(memory: usize) -> World {
         limits,
         now,
         epochs: 0,
-        model: BTreeMap::new(),
+        model: SortedMap::new(),
         positions: Vec::new(),
-        outgoing: BTreeMap::new(),
-        rounds: BTreeMap::new(),
-        refused: BTreeSet::new(),
-        ids: BTreeMap::new(),
+        outgoing: SortedMap::new(),
+        rounds: SortedMap::new(),
+        refused: SortedSet::new(),
+        ids: SortedMap::new(),
     }
 }
 

@@ -3,10 +3,8 @@
 //! Those are acknowledged, but cannot be ingested before the open transactions have ended. Nothing of this is stored: a
 //! new leader reads them again.
 
-use std::collections::BTreeMap;
-
 use chronik_calls::headers::Position;
-use chronik_types::{Millis, Offset};
+use chronik_types::{Millis, Offset, SortedMap};
 
 use super::Store;
 use super::entry::{Entry, NameHash};
@@ -39,7 +37,7 @@ pub(super) enum Verdict {
 #[derive(Default)]
 pub(super) struct Unstable {
     /// The last offset that has each reference, with and without a transaction.
-    references: BTreeMap<(Reference, bool), Offset>,
+    references: SortedMap<(Reference, bool), Offset>,
     next: Offset,
     /// When the record at `next` was appended, if there was no room for it. It can cancel whatever is due from then on.
     unread_since: Option<Millis>,

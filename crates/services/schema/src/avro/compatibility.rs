@@ -3,7 +3,7 @@
 //! Each pair of types is compared once. A pair that is still being compared counts as compatible, which ends
 //! the recursion of recursive types. The result is a graph of causes, which `explain` puts into words.
 
-use std::collections::BTreeMap;
+use chronik_types::SortedMap;
 
 use super::types::{Budget, Field, Kind, Record, TypeId, Types};
 
@@ -53,7 +53,7 @@ pub(super) enum Cause<'a> {
 pub(super) struct TooComplex;
 
 /// The causes of each compared pair. A compatible pair has none.
-pub(super) type Causes<'a> = BTreeMap<Pair, Vec<Cause<'a>>>;
+pub(super) type Causes<'a> = SortedMap<Pair, Vec<Cause<'a>>>;
 
 pub(super) fn compare<'a>(
     reader: &'a Types,

@@ -3,7 +3,7 @@
 //! The kinds are Java's. Whatever is wrong inside a branch of a reader's union has the kind
 //! `MISSING_UNION_BRANCH`, but the words still name the field that is at fault.
 
-use std::collections::BTreeSet;
+use chronik_types::SortedSet;
 
 use super::Schema;
 use super::compatibility::{self, Cause, Causes, Pair, Step};
@@ -53,8 +53,8 @@ impl<'a> Report<'a> {
     /// Visits each incompatible pair once outside the reader's unions, and once inside.
     fn walk(&mut self, causes: &Causes<'a>, root: Pair) {
         let causes_of = |pair: Pair| causes.get(&pair).into_iter().flatten();
-        let mut seen = BTreeSet::new();
-        let mut kinds = BTreeSet::new();
+        let mut seen = SortedSet::new();
+        let mut kinds = SortedSet::new();
         let mut stack = vec![(root, false, causes_of(root))];
         while let Some((pair, in_union, remaining)) = stack.last_mut() {
             let pair = *pair;

@@ -3,7 +3,7 @@
 //! Avro's schema resolution ignores logical types, and some of its promotions lose information. The search
 //! pairs types as a reader of the new schema does. It is advice, so it ends quietly when its budget does.
 
-use std::collections::BTreeSet;
+use chronik_types::SortedSet;
 
 use super::Schema;
 use super::compatibility::{Pair, Step, counterparts, lookup_bytes};
@@ -23,7 +23,7 @@ pub(super) fn find(new: &Schema, old: &Schema) -> Vec<Hazard> {
     let mut search = Search {
         new: &new.types,
         old: &old.types,
-        seen: BTreeSet::new(),
+        seen: SortedSet::new(),
         path: new.types.root_path(new.root),
         budget: Budget::new(STEPS_MAX),
         found: Vec::new(),
@@ -35,7 +35,7 @@ pub(super) fn find(new: &Schema, old: &Schema) -> Vec<Hazard> {
 struct Search<'a> {
     new: &'a Types,
     old: &'a Types,
-    seen: BTreeSet<Pair>,
+    seen: SortedSet<Pair>,
     path: String,
     budget: Budget,
     found: Vec<Hazard>,

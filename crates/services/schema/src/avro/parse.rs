@@ -3,8 +3,7 @@
 //! It accepts what Java's `Schema.Parser` accepts: comments, a name that is used before its definition, and
 //! a second, equal definition of a type. Attributes of the wrong JSON type are mostly ignored.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use chronik_types::{SortedMap, SortedSet};
 use indexmap::{IndexMap, IndexSet};
 
 use super::name::{self, Name, clip, in_field};
@@ -37,13 +36,13 @@ pub(super) struct Parser {
     /// placeholder until the end of the text.
     undefined: IndexMap<String, TypeId>,
     /// The type that each placeholder stands for.
-    defined_later: BTreeMap<TypeId, TypeId>,
+    defined_later: SortedMap<TypeId, TypeId>,
     /// The entries that the primitive types without properties share.
     primitives: Vec<TypeId>,
     /// Whether the fields of the current record name a type whose definition has not ended, and the records of which that
     /// was true. Java takes no second definition of those.
     has_open_reference: bool,
-    unrepeatable: BTreeSet<TypeId>,
+    unrepeatable: SortedSet<TypeId>,
     name_bytes: usize,
     /// For checking defaults.
     budget: Budget,
@@ -63,10 +62,10 @@ impl Parser {
         Parser {
             types: Types { all: types.all[..count].to_vec(), by_name, dependency_count: count },
             undefined: IndexMap::new(),
-            defined_later: BTreeMap::new(),
+            defined_later: SortedMap::new(),
             primitives: Vec::new(),
             has_open_reference: false,
-            unrepeatable: BTreeSet::new(),
+            unrepeatable: SortedSet::new(),
             name_bytes: 0,
             budget: Budget::new(defaults::STEPS_MAX),
             checks: Checks::Stored,

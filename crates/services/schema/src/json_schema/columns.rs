@@ -3,8 +3,7 @@
 //! An object has the properties of all subschemas that may apply to it: through `$ref`, `allOf`, `anyOf`, `oneOf`,
 //! `then`, `else` and `dependentSchemas`. A value gets a type of its own if those allow only one besides null.
 
-use std::collections::BTreeMap;
-
+use chronik_types::SortedMap;
 use indexmap::IndexMap;
 
 use super::graph::{self, Combinator, Graph, Type};
@@ -35,7 +34,7 @@ pub(crate) fn shape(schema: &Schema, depth_max: usize) -> Result<Shape, TooWide>
     let mut compiler = Compiler {
         graph: &schema.graph,
         shape: Shape::default(),
-        kinds: BTreeMap::new(),
+        kinds: SortedMap::new(),
         open: Vec::new(),
         visits: 0,
         depth_max,
@@ -67,7 +66,7 @@ fn kinds_of(ty: Type) -> Kinds {
 struct Compiler<'a> {
     graph: &'a Graph,
     shape: Shape,
-    kinds: BTreeMap<graph::NodeId, Kinds>,
+    kinds: SortedMap<graph::NodeId, Kinds>,
     /// The subschemas of each object and array around the current value.
     open: Vec<Vec<graph::NodeId>>,
     visits: usize,

@@ -3,8 +3,7 @@
 //! As in Confluent's registry, only subschemas that are used are checked, and values that make no sense, such as
 //! a negative length, pass. In a stored schema, a keyword with a mistake is ignored.
 
-use std::collections::BTreeMap;
-
+use chronik_types::SortedMap;
 use indexmap::IndexSet;
 
 use super::graph::*;
@@ -25,7 +24,7 @@ pub(super) fn load(
         draft: resolver.draft(place),
         resolver,
         nodes: vec![Node::default(), Node::default()],
-        ids: BTreeMap::new(),
+        ids: SortedMap::new(),
         pending: Vec::new(),
         place,
         scope: Scope::default(),
@@ -65,7 +64,7 @@ struct Loader<'a> {
     resolver: Resolver<'a>,
     nodes: Vec<Node>,
     /// By the address of the subschema in memory, and its scope.
-    ids: BTreeMap<(*const Json, Scope), NodeId>,
+    ids: SortedMap<(*const Json, Scope), NodeId>,
     /// The subschemas that have an id and no node yet. A list, because chains of references have any length.
     pending: Vec<(NodeId, Place<'a>, Scope, &'a str)>,
     /// The subschema that is being read.

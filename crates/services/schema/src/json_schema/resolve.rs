@@ -6,8 +6,7 @@
 //! The target of a `$dynamicRef` or `$recursiveRef` depends on the resources through which it was reached: its scope.
 //! A subschema is loaded once for each scope, so that nothing is left to resolve for a validation.
 
-use std::collections::BTreeMap;
-
+use chronik_types::SortedMap;
 use indexmap::IndexMap;
 
 use crate::Json;
@@ -51,11 +50,11 @@ pub(super) struct Resolver<'a> {
     resources: Vec<Resource<'a>>,
     by_uri: IndexMap<String, usize>,
     /// By the address of the resource's schema in memory.
-    by_address: BTreeMap<*const Json, usize>,
+    by_address: SortedMap<*const Json, usize>,
     /// For each scope, the outermost dynamic anchor of each name.
     scopes: Vec<IndexMap<&'a str, Place<'a>>>,
     /// The scope that results when a resource is entered from a scope.
-    entered: BTreeMap<(Scope, usize), Option<Scope>>,
+    entered: SortedMap<(Scope, usize), Option<Scope>>,
 }
 
 impl Draft {

@@ -3,8 +3,7 @@
 //! Messages are matched by name and fields by number. Enums, services, options, extensions and groups are not
 //! compared. An imported message is compared where a field uses it, since a reference may name another version.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use chronik_types::{SortedMap, SortedSet};
 use indexmap::{IndexMap, IndexSet};
 
 use super::syntax::*;
@@ -47,7 +46,7 @@ pub(super) fn encoding(scalar: Scalar) -> Scalar {
     }
 }
 
-pub(super) fn by_number(message: &Message) -> BTreeMap<i32, &Field> {
+pub(super) fn by_number(message: &Message) -> SortedMap<i32, &Field> {
     message.all_fields().map(|field| (field.number, field)).collect()
 }
 
@@ -274,9 +273,9 @@ impl<'a> Comparison<'a> {
     }
 
     fn oneofs(&mut self, message: &str, read: &Message, written: &Message) {
-        let numbers = |fields: &[Field]| fields.iter().map(|field| field.number).collect::<BTreeSet<_>>();
+        let numbers = |fields: &[Field]| fields.iter().map(|field| field.number).collect::<SortedSet<_>>();
         let outside = numbers(&written.fields);
-        let inside: BTreeSet<_> = written.oneofs.iter().flat_map(|oneof| numbers(&oneof.fields)).collect();
+        let inside: SortedSet<_> = written.oneofs.iter().flat_map(|oneof| numbers(&oneof.fields)).collect();
         let mut namesakes: IndexMap<&str, &Oneof> =
             written.oneofs.iter().map(|oneof| (oneof.name.as_str(), oneof)).collect();
         for oneof in &read.oneofs {

@@ -2,8 +2,7 @@
 //!
 //! A field that only has a new name is no hazard: nothing shows whether its meaning has changed too.
 
-use std::collections::BTreeMap;
-
+use chronik_types::SortedMap;
 use indexmap::{IndexMap, IndexSet};
 
 use super::Types;
@@ -126,7 +125,7 @@ impl Hazards {
         let values = &enumeration.values;
         let numbers: IndexMap<&str, i32> =
             values.iter().map(|value| (value.name.as_str(), value.number)).collect();
-        let names: BTreeMap<i32, &str> =
+        let names: SortedMap<i32, &str> =
             values.iter().rev().map(|value| (value.number, &*value.name)).collect();
         let is_unchanged = |value: &&EnumValue| numbers.get(value.name.as_str()) == Some(&value.number);
         let unchanged: IndexSet<i32> =
@@ -156,12 +155,12 @@ impl Hazards {
 }
 
 /// Returns whether the field with this number has this name. Confluent lets two fields have the same name.
-fn is_kept(fields: &BTreeMap<i32, &Field>, number: i32, name: &str) -> bool {
+fn is_kept(fields: &SortedMap<i32, &Field>, number: i32, name: &str) -> bool {
     fields.get(&number).is_some_and(|field| field.name == name)
 }
 
 /// Returns the last number of each reserved range, by its first.
-fn reserved_ranges(statements: &[Reserved]) -> BTreeMap<i32, i32> {
+fn reserved_ranges(statements: &[Reserved]) -> SortedMap<i32, i32> {
     let range = |reservation: &Reservation| match reservation {
         Reservation::Numbers(range) => Some((range.start, range.last())),
         Reservation::Name(_) => None,

@@ -1,12 +1,11 @@
 //! Why dead letters cannot be written, and how an operator learns of it.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronik_broker_core::grants::GrantError;
 use chronik_runtime::line_limit::LineLimit;
 use chronik_runtime::share_state::{Blockage, ShareStateMetrics};
-use chronik_types::{ErrorCode, Offset, TopicPartition};
+use chronik_types::{ErrorCode, Offset, SortedMap, TopicPartition};
 use parking_lot::Mutex;
 
 /// How often the same blockage is logged.
@@ -114,7 +113,7 @@ impl Drop for Blocked<'_> {
 /// Logs each blockage once in [`WARN_INTERVAL`], however many share partitions it stops.
 #[derive(Default)]
 pub(super) struct Warnings {
-    logged: Mutex<BTreeMap<Blockage, Duration>>,
+    logged: Mutex<SortedMap<Blockage, Duration>>,
     limit: LineLimit,
 }
 

@@ -5,7 +5,6 @@
 //! `chronik.tables.cache.bytes` allows. A file of another engine has no index: its key columns are read, and their
 //! hashes are cached in the same way.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -17,6 +16,7 @@ use chronik_table::manifest::DataFile;
 use chronik_table::table::Table;
 use chronik_table::upsert::index::{self, Fences};
 use chronik_table::upsert::{Hasher, Key};
+use chronik_types::{SortedMap, SortedSet};
 use futures_util::future::try_join_all;
 use parking_lot::Mutex;
 
@@ -40,7 +40,7 @@ pub(crate) struct KeyCache {
     /// What all tables of the broker have cached.
     total_bytes: Arc<AtomicU64>,
     /// By path. A file's entry is taken out during a search.
-    files: Mutex<BTreeMap<String, Cached>>,
+    files: Mutex<SortedMap<String, Cached>>,
 }
 
 #[derive(Default)]
@@ -58,7 +58,7 @@ struct Cached {
 /// The positions that some delete files name, as a bitmap.
 #[derive(Default)]
 struct Deleted {
-    paths: BTreeSet<String>,
+    paths: SortedSet<String>,
     words: Vec<u64>,
 }
 
@@ -95,7 +95,7 @@ impl KeyCache {
     pub(crate) fn retain(&self, table: Option<&Table>) {
         let mut files = self.files.lock();
         if !files.is_empty() {
-            let live: BTreeSet<_> =
+            let live: SortedSet<_> =
                 table.iter().flat_map(|table| table.data_files()).map(|entry| &entry.file.path).collect();
             files.retain(|path, _| live.contains(path));
         }

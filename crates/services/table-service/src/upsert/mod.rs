@@ -8,7 +8,6 @@ mod lookup;
 mod patch;
 pub(crate) mod spill;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronik_table::changes::{Effects, NewRow, Scope};
@@ -17,6 +16,7 @@ use chronik_table::manifest::{Content, DataFile, Entry};
 use chronik_table::progress::Progress;
 use chronik_table::table::{Change, Table};
 use chronik_table::upsert::{self, Key, Purge, Warning};
+use chronik_types::{SortedMap, SortedSet};
 use futures_util::future::try_join_all;
 
 use crate::files::CONCURRENT_REQUESTS;
@@ -53,14 +53,14 @@ struct Target<'a> {
 type Place = (usize, u64);
 
 /// The keys of each partition that had no row in it.
-type Unmatched = BTreeMap<Scope, Arc<Vec<Key>>>;
+type Unmatched = SortedMap<Scope, Arc<Vec<Key>>>;
 
 /// The data files of a table: the old ones from the smallest on, and then the new ones.
 struct Targets<'a> {
     all: Vec<Target<'a>>,
     old_count: usize,
     /// The index of each new file, by its first row.
-    starts: BTreeMap<NewRow, usize>,
+    starts: SortedMap<NewRow, usize>,
 }
 
 impl<'a> Targets<'a> {
@@ -71,7 +71,7 @@ impl<'a> Targets<'a> {
         let mut all: Vec<_> =
             table.data_files().map(|entry| target(&entry.file, deletes.all(entry))).collect();
         all.sort_by_key(|target| target.file.rows);
-        let mut targets = Targets { old_count: all.len(), all, starts: BTreeMap::new() };
+        let mut targets = Targets { old_count: all.len(), all, starts: SortedMap::new() };
         let mut written = vec![0; counts.len()];
         for file in added {
             let partition = file.partition.expect("each record has a partition");
@@ -196,7 +196,7 @@ impl Upsert<'_> {
         for some in targets.all[..targets.old_count].chunks(CONCURRENT_REQUESTS) {
             let found = try_join_all(some.iter().map(|target| self.find(target, Arc::clone(&keys)))).await?;
             for (target, found) in some.iter().zip(found).filter(|(_, found)| !found.is_empty()) {
-                let gone: BTreeSet<_> = target.positions.iter().collect();
+                let gone: SortedSet<_> = target.positions.iter().collect();
                 if found.iter().any(|(_, position)| !gone.contains(position)) {
                     return Ok(true);
                 }
@@ -212,10 +212,10 @@ impl Upsert<'_> {
     async fn replace(
         &self,
         targets: &mut Targets<'_>,
-        keys: BTreeMap<Scope, Vec<Key>>,
+        keys: SortedMap<Scope, Vec<Key>>,
         old_rows: &mut patch::OldRows,
     ) -> Result<Unmatched, Failure> {
-        let mut keys: BTreeMap<_, _> =
+        let mut keys: SortedMap<_, _> =
             keys.into_iter().map(|(scope, keys)| (scope, Arc::new(keys))).collect();
         let is_by_partition = !keys.contains_key(&None);
         let scope = |target: &Target<'_>| target.file.partition.filter(|_| is_by_partition);

@@ -2,7 +2,6 @@
 //!
 //! A small event can stand for a large row. So rows are read in batches, and a batch that does not fit is halved.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronik_runtime::owner::Party;
@@ -12,6 +11,7 @@ use chronik_table::manifest::{Content, DataFile};
 use chronik_table::progress::Progress;
 use chronik_table::rows::Rows;
 use chronik_table::upsert::{self, Key, Warning, placeholders};
+use chronik_types::{SortedMap, SortedSet};
 
 use super::{Place, Targets, Upsert};
 use crate::Failure;
@@ -19,7 +19,7 @@ use crate::ingest::SERVICE;
 use crate::output::Output;
 
 /// Where some keys had their rows before the round.
-pub(super) type OldRows = BTreeMap<(Scope, Key), Option<Place>>;
+pub(super) type OldRows = SortedMap<(Scope, Key), Option<Place>>;
 
 /// Returns the keys whose rows `patches` need.
 pub(super) fn old_rows(patches: &[Patch]) -> OldRows {
@@ -97,7 +97,7 @@ impl Upsert<'_> {
             let count = patches.partition_point(|patch| patch.row.0 == partition).min(count_max);
             let batch: Vec<_> =
                 patches[..count].iter().map(|patch| Located::new(patch, targets, old_rows)).collect();
-            let places = Vec::from_iter(batch.iter().flat_map(Located::places).collect::<BTreeSet<_>>());
+            let places = Vec::from_iter(batch.iter().flat_map(Located::places).collect::<SortedSet<_>>());
             let Some(read) =
                 self.read(targets, &places, if count == 1 { usize::MAX } else { bytes_max }).await?
             else {

@@ -3,13 +3,12 @@
 //! A decoded key is JSON with sorted members, without nulls, and without zeros at the end of a fraction. So it stays the
 //! same under another schema id, another format, a wider number, and reordered fields.
 
-use std::collections::BTreeMap;
-
 use chronik_config::{Decoding, TableConfig};
 use chronik_records::batch::Record;
 use chronik_registry::framing::{Framed, Identifier, Part};
 use chronik_schema::columns::Node;
 use chronik_schema::{Json, Schema};
+use chronik_types::SortedMap;
 
 use crate::cell::Cell;
 use crate::checksum;
@@ -44,14 +43,14 @@ pub(super) struct KeyDecoder {
     is_enabled: bool,
     is_debezium: bool,
     /// The name of each type, and a checksum of that and its fields, by schema and Protobuf message.
-    types: BTreeMap<(Identifier, usize), (String, u32)>,
+    types: SortedMap<(Identifier, usize), (String, u32)>,
 }
 
 impl KeyDecoder {
     pub(super) fn new(config: &TableConfig) -> KeyDecoder {
         let is_enabled = [config.key, config.value].contains(&Decoding::Schema)
             && !chronik_types::planted!(CompareKeyBytes);
-        KeyDecoder { is_enabled, is_debezium: config.unwraps_debezium, types: BTreeMap::new() }
+        KeyDecoder { is_enabled, is_debezium: config.unwraps_debezium, types: SortedMap::new() }
     }
 
     pub(super) fn identify(

@@ -5,12 +5,10 @@
 
 mod keys;
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use chronik_config::{Decoding, TableConfig};
 use chronik_records::batch::Record;
 use chronik_schema::columns::{Primitive, Value};
-use chronik_types::{Offset, PartitionIndex};
+use chronik_types::{Offset, PartitionIndex, SortedMap, SortedSet};
 
 use self::keys::{Identity, KeyDecoder};
 use crate::convert::{self, Converted, Converter, Halt, Schemas};
@@ -45,11 +43,11 @@ pub struct Changes {
     /// The number of new rows of each partition.
     rows: Vec<u32>,
     /// The records that have placeholders, by their positions in `records`.
-    partial: BTreeMap<usize, Partial>,
+    partial: SortedMap<usize, Partial>,
     /// The positions of the deletions whose rows go on under other keys.
-    departures: BTreeMap<(Key, EventTime), usize>,
+    departures: SortedMap<(Key, EventTime), usize>,
     purge: Purge,
-    warnings: BTreeSet<Warning>,
+    warnings: SortedSet<Warning>,
     /// The positions in `records` at which the keys' encoding changes.
     encoding_changes: Vec<usize>,
     size_bytes: usize,
@@ -83,7 +81,7 @@ pub struct Effects {
     /// The new rows that later records replace or delete.
     pub dead: Vec<NewRow>,
     /// The keys whose older rows are deleted, sorted.
-    pub keys: BTreeMap<Scope, Vec<Key>>,
+    pub keys: SortedMap<Scope, Vec<Key>>,
     /// Those of them that have no row any more, sorted.
     pub deleted: Vec<Key>,
     pub patches: Vec<Patch>,
@@ -118,8 +116,8 @@ impl Changes {
             state: State { partitions, ..progress.upserts.clone() },
             records: Vec::new(),
             rows: vec![0; partitions],
-            partial: BTreeMap::new(),
-            departures: BTreeMap::new(),
+            partial: SortedMap::new(),
+            departures: SortedMap::new(),
             purge: Purge::default(),
             warnings: has_grown.then_some(Warning::PartitionsAdded).into_iter().collect(),
             encoding_changes: Vec::new(),
@@ -335,7 +333,7 @@ impl Changes {
     }
 
     /// Returns, for each row that has got another key, the deletion of its old key. No deletion is used twice.
-    fn match_moves(&mut self) -> BTreeMap<usize, usize> {
+    fn match_moves(&mut self) -> SortedMap<usize, usize> {
         let mut arrivals: Vec<_> =
             self.partial.iter().filter_map(|(at, it)| Some((it.moved_from?, *at))).collect();
         arrivals.sort_unstable();
@@ -353,7 +351,7 @@ impl Changes {
         mut at: usize,
         column: &String,
         previous: &[Option<u32>],
-        moves: &BTreeMap<usize, usize>,
+        moves: &SortedMap<usize, usize>,
     ) -> Source {
         while self.partial.get(&at).is_some_and(|partial| partial.columns.contains(column)) {
             let successor = moves.get(&at).copied().unwrap_or(at);

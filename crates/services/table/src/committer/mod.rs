@@ -11,12 +11,12 @@ mod partitions;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use chronik_config::{TableConfig, TableMode};
 use chronik_runtime::backoff::Backoff;
-use chronik_types::Millis;
+use chronik_types::{Millis, SortedMap};
 
 use crate::maintenance::{self, Merges, Plan, Policy};
 use crate::table::{Change, Table};
@@ -161,7 +161,7 @@ pub struct Machine {
     running: Option<(JobKind, u64)>,
     last_job: Option<JobKind>,
     /// The kinds whose last job has failed.
-    retries: BTreeMap<JobKind, Retry>,
+    retries: SortedMap<JobKind, Retry>,
     /// The version at which the next sweep is due.
     sweep_version: u64,
 }
@@ -178,7 +178,7 @@ impl Machine {
             has_backlog: false,
             running: None,
             last_job: None,
-            retries: BTreeMap::new(),
+            retries: SortedMap::new(),
             sweep_version: table.version(),
         }
     }

@@ -1,8 +1,8 @@
 //! Decides which partitions a round reads, and in which order.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
-use chronik_types::{LeaderEpoch, Offset, PartitionIndex};
+use chronik_types::{LeaderEpoch, Offset, PartitionIndex, SortedMap};
 
 use crate::progress::Progress;
 
@@ -10,7 +10,7 @@ use crate::progress::Progress;
 #[derive(Default)]
 pub struct Partitions {
     /// The leader epoch in which each log was last seen to contain the table's position.
-    validated: BTreeMap<PartitionIndex, LeaderEpoch>,
+    validated: SortedMap<PartitionIndex, LeaderEpoch>,
     /// The partition with which the next round begins.
     first: PartitionIndex,
 }

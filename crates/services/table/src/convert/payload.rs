@@ -1,6 +1,5 @@
 //! Finds out how a key or a value is encoded, and reads it.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_config::Decoding;
@@ -8,6 +7,7 @@ use chronik_records::batch::Record;
 use chronik_registry::framing::{Framed, Identifier, Part};
 use chronik_schema::columns::{DEPTH_MAX, Node, Shape, Sink, TooLarge, TooWide, Value};
 use chronik_schema::{Format, Json, Plan, Schema};
+use chronik_types::SortedMap;
 use siphasher::sip128::SipHasher13;
 
 use super::{Halt, Lookup, Named, Schemas};
@@ -64,7 +64,7 @@ pub(super) struct Readers {
     subject: Option<Arc<str>>,
     /// Those of the subject, the newest first, once they were needed.
     versions: Vec<Identifier>,
-    readers: BTreeMap<Source, Result<Reader, TooWide>>,
+    readers: SortedMap<Source, Result<Reader, TooWide>>,
 }
 
 pub(super) struct Payload<'a> {
@@ -107,7 +107,7 @@ fn signature(shape: &Shape) -> Signature {
 
 impl Readers {
     pub(super) fn new(part: Part, subject: Option<Arc<str>>) -> Readers {
-        Readers { part, subject, versions: Vec::new(), readers: BTreeMap::new() }
+        Readers { part, subject, versions: Vec::new(), readers: SortedMap::new() }
     }
 
     /// Returns `None` if the key or the value is null.

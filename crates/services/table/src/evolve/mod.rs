@@ -6,9 +6,8 @@
 
 mod infer;
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use chronik_schema::columns::{Field, Node, NodeId, Shape};
+use chronik_types::{SortedMap, SortedSet};
 
 use crate::cast;
 use crate::cell::Cell;
@@ -67,7 +66,7 @@ pub(crate) struct Evolver {
     pub(crate) has_changed: bool,
     /// Counts the changes after which a [`Binding`] is wrong.
     pub(crate) generation: u64,
-    pub(crate) warnings: BTreeMap<String, String>,
+    pub(crate) warnings: SortedMap<String, String>,
 }
 
 /// Where the values of a shape's nodes go.
@@ -419,7 +418,7 @@ fn new_name(siblings: &[Column], field: &str, names: Names) -> String {
     if !is_reserved && stem.is_ascii() && siblings.iter().all(differs) {
         return stem;
     }
-    let taken: BTreeSet<_> = siblings.iter().map(|other| other.name.to_lowercase()).collect();
+    let taken: SortedSet<_> = siblings.iter().map(|other| other.name.to_lowercase()).collect();
     let ending = if names == Names::Own { "_" } else { "" };
     let numbered = (1..=siblings.len() + 1).map(|number| format!("{stem}_{number}{ending}"));
     let mut candidates = (!is_reserved).then(|| stem.clone()).into_iter().chain(numbered);

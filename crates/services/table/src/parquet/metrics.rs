@@ -1,6 +1,6 @@
 //! The counts and bounds of a file's columns, by which readers skip it.
 
-use std::collections::BTreeMap;
+use chronik_types::SortedMap;
 
 use crate::columns::{ColumnId, Primitive};
 use crate::rows::Buffer;
@@ -10,7 +10,7 @@ use crate::upsert::DELETED_PATH;
 const BOUND_MAX: usize = 16;
 
 /// The columns that have metrics.
-pub type Metrics = BTreeMap<ColumnId, ColumnMetrics>;
+pub type Metrics = SortedMap<ColumnId, ColumnMetrics>;
 
 /// What a manifest says of a column in a file. Bounds are in Iceberg's binary form of single values.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -3,10 +3,10 @@
 //! Every field has its Iceberg id. Pages are of version 1, plain or with a dictionary, and compressed with zstd: all
 //! readers take those.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use chronik_types::SortedMap;
 use parquet::basic::{Compression, LogicalType, Repetition, TimeUnit, Type as Physical, ZstdLevel};
 use parquet::column::writer::ColumnWriter;
 use parquet::data_type::{ByteArray, FixedLenByteArray};
@@ -36,7 +36,7 @@ const SAMPLE: usize = 4096;
 pub struct FileWriter {
     writer: SerializedFileWriter<Vec<u8>>,
     columns: Arc<Columns>,
-    collectors: BTreeMap<ColumnId, Collector>,
+    collectors: SortedMap<ColumnId, Collector>,
     checksums: Vec<u8>,
     index: Option<index::Builder>,
     rows: u64,
@@ -74,7 +74,7 @@ impl FileWriter {
             .set_offset_index_disabled(true)
             .set_data_page_size_limit(PAGE_BYTES)
             .set_data_page_row_count_limit(usize::MAX);
-        let mut collectors = BTreeMap::new();
+        let mut collectors = SortedMap::new();
         for column in &columns.fields {
             properties = choose_encodings(properties, column, Vec::new(), first);
             let limit = if column.name.starts_with(OWN_PREFIX) { usize::MAX } else { MEASURED_MAX };
@@ -173,7 +173,7 @@ fn write_segment(
     writer.write_all(&segment).map_err(|error| Error::Parquet(error.to_string()))
 }
 
-fn measure(column: &Column, collectors: &mut BTreeMap<ColumnId, Collector>, limit: usize) {
+fn measure(column: &Column, collectors: &mut SortedMap<ColumnId, Collector>, limit: usize) {
     match &column.ty {
         Type::Primitive(primitive) if collectors.len() < limit => {
             collectors.insert(column.id, Collector::new(*primitive));

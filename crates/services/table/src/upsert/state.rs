@@ -1,8 +1,6 @@
 //! What an upsert table remembers between its rounds, and what it warns of.
 
-use std::collections::BTreeMap;
-
-use chronik_types::Millis;
+use chronik_types::{Millis, SortedMap};
 use serde::{Deserialize, Serialize};
 
 use crate::columns::{self, Columns};
@@ -53,9 +51,9 @@ pub(crate) struct Truncation {
 #[derive(Clone, Default)]
 pub struct Purge {
     /// By partition, the offset of the round's last TRUNCATE.
-    pub(crate) truncated_below: BTreeMap<i32, i64>,
+    pub(crate) truncated_below: SortedMap<i32, i64>,
     /// By partition, the first offset that the topic has lost.
-    pub(crate) lost_from: BTreeMap<i32, i64>,
+    pub(crate) lost_from: SortedMap<i32, i64>,
     /// The latest TRUNCATE, if the table may have rows from before it in other partitions.
     pub(crate) truncation: Option<Truncation>,
 }

@@ -7,7 +7,6 @@
 mod read;
 mod values;
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -17,7 +16,7 @@ use chronik_registry::framing::{Framed, Identifier, Part};
 use chronik_schema::json::Members;
 use chronik_schema::json::Nesting;
 use chronik_schema::{Format, Json, Schema};
-use chronik_types::{Offset, PartitionIndex};
+use chronik_types::{Offset, PartitionIndex, SortedMap};
 use siphasher::sip::SipHasher13;
 
 use crate::cell::{Cell, Fields};
@@ -60,17 +59,17 @@ pub struct Comparison {
     /// Whether the table may have rows that the topic has no record for any more.
     is_compacted: bool,
     progress: Progress,
-    partitions: BTreeMap<PartitionIndex, Partition>,
+    partitions: SortedMap<PartitionIndex, Partition>,
     /// For the hash of each decoded key: the position of its last record among those of a partition.
-    latest: BTreeMap<(u64, PartitionIndex), u32>,
+    latest: SortedMap<(u64, PartitionIndex), u32>,
     /// For the last event of a key: the fields that it leaves untouched, each with the offset of its value if known.
-    untouched: BTreeMap<Place, Vec<(String, Option<Offset>)>>,
+    untouched: SortedMap<Place, Vec<(String, Option<Offset>)>>,
     /// The last TRUNCATE, and when it was made.
     truncation: Option<(Place, i64)>,
-    key_types: BTreeMap<(Identifier, usize), String>,
+    key_types: SortedMap<(Identifier, usize), String>,
     rows: Rows,
     /// The records that `rows` are still to be compared with: as a whole, or in one field.
-    wanted: BTreeMap<Place, Vec<(usize, Option<String>)>>,
+    wanted: SortedMap<Place, Vec<(usize, Option<String>)>>,
     findings: Findings,
 }
 
@@ -146,13 +145,13 @@ impl Comparison {
             hasher: SipHasher13::new_with_key(&seed.to_le_bytes()),
             is_compacted,
             progress,
-            partitions: BTreeMap::new(),
-            latest: BTreeMap::new(),
-            untouched: BTreeMap::new(),
+            partitions: SortedMap::new(),
+            latest: SortedMap::new(),
+            untouched: SortedMap::new(),
             truncation,
-            key_types: BTreeMap::new(),
+            key_types: SortedMap::new(),
             rows: Rows::default(),
-            wanted: BTreeMap::new(),
+            wanted: SortedMap::new(),
             findings: Findings::default(),
         }
     }

@@ -1,6 +1,5 @@
 //! Compacts the remote part of a log, below the local start of every replica, oldest segments first.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -11,7 +10,7 @@ use chronik_client::route::Routed;
 use chronik_config::TopicConfig;
 use chronik_log::{OffsetMap, RemoteCleaning, Staging};
 use chronik_tier::{Lineage, PartitionId, SegmentId, SegmentState, Segments, Span, rewrite};
-use chronik_types::{LeaderEpoch, Millis, Offset};
+use chronik_types::{LeaderEpoch, Millis, Offset, SortedSet};
 
 use super::stream::Blocking;
 use crate::job::Job;
@@ -184,7 +183,7 @@ impl Job {
         spans: &[Span],
     ) -> Result<(), Failure> {
         let clean_end = cleaning.with(RemoteCleaning::begin_copying).await;
-        let mut clean = BTreeSet::new();
+        let mut clean = SortedSet::new();
         for group in rewrite::groups(spans, group_bytes(&self.partition.settings().topic)) {
             let group = &spans[group];
             if group[0].start >= clean_end {
@@ -206,7 +205,7 @@ impl Job {
             }
             let staging;
             (cleaning, staging) = both.split();
-            let inputs: BTreeSet<SegmentId> = group.iter().map(|span| span.segment.id).collect();
+            let inputs: SortedSet<SegmentId> = group.iter().map(|span| span.segment.id).collect();
             let partition = Arc::clone(&self.partition);
             let end = group[group.len() - 1].end;
             let is_alone = |segments: &Segments, own: SegmentId| {

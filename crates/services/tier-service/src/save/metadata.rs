@@ -1,6 +1,5 @@
 //! Selects the cluster metadata to save. Some kinds are only counted, so that a restore can report them as missing.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronik_broker_core::cluster::Cluster;
@@ -10,7 +9,7 @@ use chronik_config::{Layers, MirrorConfig, NoOverrides, RegistryConfig, StateKin
 use chronik_metadata::cluster::{ClusterState, ConfigResource, ResourceKind, Topic, can_be_tiered};
 use chronik_metadata::image::MetadataImage;
 use chronik_tier::restore::{Id, SavedTopic, Topics, Unsaved};
-use chronik_types::Name;
+use chronik_types::{Name, SortedMap, SortedSet};
 use imbl::OrdMap;
 
 use crate::is_tiered;
@@ -52,7 +51,7 @@ pub(super) fn schemas_topic<'a>(cluster: &Cluster, image: &'a MetadataImage) -> 
     (policy.trim() == "compact" && topic.partitions.len() == 1).then_some(topic)
 }
 
-fn texts(overrides: &OrdMap<Name, Name>) -> BTreeMap<String, String> {
+fn texts(overrides: &OrdMap<Name, Name>) -> SortedMap<String, String> {
     // Whoever restores a setting becomes its owner.
     let settings =
         overrides.iter().filter(|(key, _)| !chronik_config::Grant::is_key(key) && !stored::is_key(key));
@@ -76,7 +75,7 @@ fn describe_topic(state: &ClusterState, topic: &Topic) -> SavedTopic {
     }
 }
 
-fn defaults(layers: &Layers<'_>) -> BTreeMap<String, String> {
+fn defaults(layers: &Layers<'_>) -> SortedMap<String, String> {
     let all = chronik_config::describe_topic(&NoOverrides, layers, None).into_iter();
     let carried = all.filter(|one| MirrorConfig::FOLLOWED.contains(&one.key.name));
     carried.filter_map(|one| Some((one.name.into_owned(), one.value?))).collect()
@@ -86,7 +85,7 @@ fn unsaved(state: &ClusterState) -> Unsaved {
     let keys = state.configs_of(ResourceKind::Broker).flat_map(|(_, overrides)| overrides.keys());
     // Each cluster gets these by itself.
     let is_automatic = |key: &str| key == "min.insync.replicas" || stored::is_key(key);
-    let broker_settings: BTreeSet<_> =
+    let broker_settings: SortedSet<_> =
         keys.filter(|key| !is_automatic(key)).map(ToString::to_string).collect();
     let count = |kind| match kind {
         // These are saved.

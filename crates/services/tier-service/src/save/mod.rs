@@ -5,7 +5,6 @@
 mod metadata;
 pub(super) mod schemas;
 
-use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +18,7 @@ use chronik_replica::schedule::{Next, Work};
 use chronik_tier::Segments;
 use chronik_tier::bucket::Error;
 use chronik_tier::restore::{self, Id, Saved, SavedObject, SavedOffset, SavedOffsets, SavedPartition};
-use chronik_types::{LeaderEpoch, Offset, TopicId};
+use chronik_types::{LeaderEpoch, Offset, SortedMap, TopicId};
 
 use super::{Failure, Tiering};
 
@@ -180,7 +179,7 @@ impl Saver {
 
 /// Replaces what is known of a coordinator's shard, unless that is newer. Returns whether an offset has changed.
 fn update_shard(
-    known: &mut BTreeMap<i32, SavedOffsets>,
+    known: &mut SortedMap<i32, SavedOffsets>,
     partition: &Partition,
     epoch: LeaderEpoch,
     read: impl FnOnce() -> Option<restore::Groups>,
@@ -213,7 +212,7 @@ fn share_starts(states: &ShareStates, is_tiered: impl Fn(TopicId) -> bool) -> re
 fn committed(groups: &Groups, tiered_id: impl Fn(&str) -> Option<TopicId>) -> restore::Groups {
     let mut all = restore::Groups::new();
     for (group, offsets) in groups.state().groups_with_offsets() {
-        let mut topics = BTreeMap::<_, BTreeMap<_, _>>::new();
+        let mut topics = SortedMap::<_, SortedMap<_, _>>::new();
         for (topic, index, value) in offsets.iter() {
             let is_same_topic = |id: &TopicId| value.topic_id == *id || value.topic_id == TopicId::ZERO;
             if let Some(id) = tiered_id(topic).filter(is_same_topic) {

@@ -1,9 +1,8 @@
 //! `meta.properties`: to which cluster and node a log directory belongs (KIP-853, KIP-858), as a Java properties file.
 
-use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use chronik_types::{NodeId, properties, uuid_from_text, uuid_to_text};
+use chronik_types::{NodeId, SortedMap, properties, uuid_from_text, uuid_to_text};
 use uuid::Uuid;
 
 /// The file's name.
@@ -24,7 +23,7 @@ pub struct MetaProperties {
     /// `directory.id` (KIP-858).
     pub directory_id: Option<Uuid>,
     /// Unknown keys, preserved unchanged.
-    pub other: BTreeMap<String, String>,
+    pub other: SortedMap<String, String>,
 }
 
 impl MetaProperties {
@@ -34,7 +33,7 @@ impl MetaProperties {
     /// Says which entry is malformed or missing.
     pub fn parse(text: &str) -> Result<MetaProperties, String> {
         let entries = properties::parse(text.as_bytes()).map_err(|error| error.to_string())?;
-        let mut all: BTreeMap<_, _> = entries.into_iter().map(|entry| (entry.key, entry.value)).collect();
+        let mut all: SortedMap<_, _> = entries.into_iter().map(|entry| (entry.key, entry.value)).collect();
         let is_from_zookeeper = match all.remove("version").as_deref() {
             Some("1") => false,
             Some("0") | None => true,
@@ -134,7 +133,7 @@ mod tests {
     proptest::proptest! {
         #[test]
         fn any_cluster_id_survives(id in "[ -~\\t\\näß€]*[a-z€]", key in "[a-z =:#!\\\\]*x") {
-            let other = BTreeMap::from([(key, id.clone())]);
+            let other = SortedMap::from([(key, id.clone())]);
             let meta = MetaProperties { cluster_id: Some(id), other, ..MetaProperties::default() };
             proptest::prop_assert_eq!(MetaProperties::parse(&meta.format()).unwrap(), meta);
         }

@@ -9,11 +9,10 @@
 //! derive the epochs from the batches. If an epoch appeared to start later, a former leader would keep uncommitted
 //! records at those offsets.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use bytes::Bytes;
-use chronik_types::{Millis, Offset, ProducerId};
+use chronik_types::{Millis, Offset, ProducerId, SortedMap, SortedSet};
 
 use super::by_value::{ValueRules, Verdict};
 use super::offset_map::{KeyHash, OffsetMap};
@@ -32,12 +31,12 @@ const PREFETCHED_RECORDS: usize = 64;
 #[derive(Debug)]
 pub(crate) struct Rules {
     /// The last record of every producer in the log's producer state.
-    pub(crate) last_records: BTreeMap<ProducerId, LastRecord>,
+    pub(crate) last_records: SortedMap<ProducerId, LastRecord>,
     /// The last data offset of each producer within the range covered by the offset map. That batch is kept because the
     /// producer's later batches may still be lost or truncated.
-    pub(crate) last_mapped: BTreeMap<ProducerId, Offset>,
+    pub(crate) last_mapped: SortedMap<ProducerId, Offset>,
     /// The start offsets of all leader epochs except epoch 0.
-    pub(crate) epoch_starts: BTreeSet<Offset>,
+    pub(crate) epoch_starts: SortedSet<Offset>,
     /// The end offset of the range being cleaned.
     pub(crate) upper: Offset,
     pub(crate) now: Millis,

@@ -3,9 +3,7 @@
 //! Records of aborted transactions are removed. A marker is removed only when no batch of its transaction is left and
 //! its delete horizon has passed, so that a consumer in the middle of the transaction still sees its end.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use chronik_types::{Offset, ProducerId};
+use chronik_types::{Offset, ProducerId, SortedMap, SortedSet};
 
 use crate::index::AbortedTxn;
 use chronik_records::batch::{Batch, BatchError, ControlType, Header, Records};
@@ -16,8 +14,8 @@ pub(crate) struct Transactions {
     /// The aborted transactions, sorted by first offset. The scan has reached those before `next`.
     aborted: Vec<AbortedTxn>,
     next: usize,
-    ongoing_aborted: BTreeMap<ProducerId, Ongoing>,
-    ongoing_committed: BTreeSet<ProducerId>,
+    ongoing_aborted: SortedMap<ProducerId, Ongoing>,
+    ongoing_committed: SortedSet<ProducerId>,
     /// Aborted transactions whose markers are kept: they belong into the new transaction index.
     kept: Vec<AbortedTxn>,
 }

@@ -7,11 +7,10 @@
 //! A log is not opened while such a folder has entries for it. So nothing changes under those entries, and their replay
 //! can be repeated at any time.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use chronik_types::TopicId;
+use chronik_types::{SortedMap, TopicId};
 use parking_lot::Mutex;
 
 use super::file::JournalFile;
@@ -34,7 +33,7 @@ pub(crate) struct Deferred {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
     /// The logs that have entries in the folders, each with the reason why it cannot be opened. Never held during I/O.
-    blocked: Mutex<BTreeMap<Arc<str>, LogError>>,
+    blocked: Mutex<SortedMap<Arc<str>, LogError>>,
     /// Held while entries are written.
     state: Mutex<State>,
 }
@@ -139,7 +138,7 @@ impl Deferred {
     }
 
     /// Returns the name and the topic of each log whose entries remain to be written.
-    pub(crate) fn unwritten(&self) -> BTreeMap<Arc<str>, TopicId> {
+    pub(crate) fn unwritten(&self) -> SortedMap<Arc<str>, TopicId> {
         let state = self.state.lock();
         state
             .entries

@@ -1,12 +1,12 @@
 //! The steps of a [replay](mod@super::replay), which [deferred](super::deferred) journals repeat: reads a journal's
 //! folder, writes its entries to their segments, and removes it.
 
-use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use chronik_types::SortedMap;
 
 use super::format::Entry;
 use super::location::Location;
@@ -20,10 +20,10 @@ use crate::segment::{BatchScan, Kind, ScanError};
 use chronik_records::batch::Entries;
 
 /// The entries of each log, by the name of its folder.
-pub(super) type ByLog = BTreeMap<Arc<str>, Vec<Entry>>;
+pub(super) type ByLog = SortedMap<Arc<str>, Vec<Entry>>;
 
 /// Why the entries of some logs could not be written: the disk is full, or the log is obstructed.
-pub(super) type Unwritten = BTreeMap<Arc<str>, LogError>;
+pub(super) type Unwritten = SortedMap<Arc<str>, LogError>;
 
 /// The files and new directory of one log that must be synced after the replay.
 #[derive(Default)]

@@ -3,13 +3,12 @@
 //!
 //! To stay fast, a regular sync covers only the batches. Everything that can be rebuilt from them is synced here.
 
-use std::collections::BTreeSet;
 use std::io::{self, IoSlice};
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use chronik_types::{Emptiable, Offset, Sparse, TopicId};
+use chronik_types::{Emptiable, Offset, SortedSet, Sparse, TopicId};
 
 use super::{Context, Log};
 use crate::checkpoint::epochs;
@@ -58,7 +57,7 @@ pub(super) struct CheckpointState {
 #[derive(Debug, Default)]
 pub(super) struct DerivedFiles {
     /// Names (base offsets) of index and snapshot files that have been written and not synced.
-    pub(super) unsynced: BTreeSet<Offset>,
+    pub(super) unsynced: SortedSet<Offset>,
     /// The last snapshot in the middle of a segment: its offset, and the position there.
     snapshot: Option<(Offset, u32)>,
     /// The previous mid-segment snapshot, which recovery needs until the recovery point reaches the latest one.
@@ -69,7 +68,7 @@ pub(super) struct DerivedFiles {
 
 impl Emptiable for DerivedFiles {
     const EMPTY: &'static Self = &DerivedFiles {
-        unsynced: BTreeSet::new(),
+        unsynced: SortedSet::new(),
         snapshot: None,
         previous_snapshot: None,
         txn_checksums: Vec::new(),
@@ -90,7 +89,7 @@ pub struct CheckpointJob {
     disk: Arc<dyn Disk>,
     dir: Arc<Path>,
     topic_id: TopicId,
-    names: BTreeSet<Offset>,
+    names: SortedSet<Offset>,
     epochs: Option<String>,
     /// The new transaction index checksums, or `None` if they have not changed.
     txn_checksums: Option<Vec<TxnChecksum>>,

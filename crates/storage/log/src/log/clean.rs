@@ -5,12 +5,11 @@
 //! the final names. Opening the log completes a swap that reached `.swap` and discards any other. Reads that were
 //! planned on the originals keep those files open.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use chronik_types::{Millis, Offset};
+use chronik_types::{Millis, Offset, SortedMap};
 
 use super::retention::mark_deleted;
 use super::{Context, Log, RemovalJob};
@@ -174,7 +173,7 @@ impl Log {
         let epochs = self.epochs.entries().iter().filter(|(epoch, _)| epoch.0 > 0);
         Rules {
             last_records: self.producers.last_records(),
-            last_mapped: BTreeMap::new(),
+            last_mapped: SortedMap::new(),
             epoch_starts: epochs.map(|&(_, start)| start).collect(),
             upper,
             now,

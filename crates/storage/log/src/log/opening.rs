@@ -1,10 +1,9 @@
 //! What opening a log is given, what it finds in the folder, and what it reports.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use chronik_types::{Millis, Offset, TopicId};
+use chronik_types::{Millis, Offset, SortedMap, TopicId};
 
 use crate::journal::Journal;
 use crate::options::LogOptions;
@@ -109,10 +108,10 @@ pub struct Repairs {
 #[derive(Debug, Default)]
 pub(super) struct Listing {
     /// `.log` files: base offset and length.
-    pub(super) logs: BTreeMap<Offset, u64>,
+    pub(super) logs: SortedMap<Offset, u64>,
     /// The lengths of the offset and time index files, by base offset.
-    pub(super) offset_indexes: BTreeMap<Offset, u64>,
-    pub(super) time_indexes: BTreeMap<Offset, u64>,
+    pub(super) offset_indexes: SortedMap<Offset, u64>,
+    pub(super) time_indexes: SortedMap<Offset, u64>,
     pub(super) txn_indexes: Vec<Offset>,
     pub(super) has_txn_checksums: bool,
     pub(super) snapshots: Vec<Offset>,
@@ -129,7 +128,8 @@ impl Listing {
 
     /// Whether both indexes of a segment exist and hold a whole number of entries.
     pub(super) fn is_indexed(&self, base: Offset) -> bool {
-        let whole = |lens: &BTreeMap<Offset, u64>, entry| lens.get(&base).is_some_and(|len| len % entry == 0);
+        let whole =
+            |lens: &SortedMap<Offset, u64>, entry| lens.get(&base).is_some_and(|len| len % entry == 0);
         whole(&self.offset_indexes, 8) && whole(&self.time_indexes, 12)
     }
 }

@@ -1,11 +1,9 @@
 //! The producers of a log, sorted by id.
 //!
-//! A `BTreeMap` allocates room for eleven entries with its first. Many logs have a single producer, so the one with the
+//! A `SortedMap` allocates room for eleven entries with its first. Many logs have a single producer, so the one with the
 //! lowest id is kept outside the tree.
 
-use std::collections::BTreeMap;
-
-use chronik_types::{Emptiable, ProducerId};
+use chronik_types::{Emptiable, ProducerId, SortedMap};
 
 use super::entry::Producer;
 
@@ -13,7 +11,7 @@ use super::entry::Producer;
 pub(super) struct ById {
     /// `None` only if there are no producers.
     lowest: Option<(ProducerId, Producer)>,
-    others: BTreeMap<ProducerId, Box<Producer>>,
+    others: SortedMap<ProducerId, Box<Producer>>,
 }
 
 impl ById {
@@ -63,7 +61,7 @@ impl ById {
         }
         if self.others.is_empty() {
             // An emptied tree keeps its last node.
-            self.others = BTreeMap::new();
+            self.others = SortedMap::new();
         }
     }
 }
@@ -81,7 +79,7 @@ impl FromIterator<(ProducerId, Producer)> for ById {
 }
 
 impl Emptiable for ById {
-    const EMPTY: &'static Self = &ById { lowest: None, others: BTreeMap::new() };
+    const EMPTY: &'static Self = &ById { lowest: None, others: SortedMap::new() };
 
     fn is_empty(&self) -> bool {
         self.lowest.is_none()
@@ -99,7 +97,7 @@ mod tests {
             #[test]
             fn it_behaves_as_a_sorted_map(calls in prop::collection::vec((0..4, 0..8i64, 0..3i16), 0..60)) {
     let mut all = ById::default();
-    let mut model = BTreeMap::<ProducerId, Producer>::new();
+    let mut model = SortedMap::<ProducerId, Producer>::new();
                 for (kind, id, epoch) in calls {
     let id = ProducerId(id);
     let epoch = ProducerEpoch(epoch);

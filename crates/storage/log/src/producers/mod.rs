@@ -12,9 +12,7 @@ mod snapshot;
 mod summary;
 mod transactions;
 
-use std::collections::BTreeMap;
-
-use chronik_types::{Millis, Offset, ProducerEpoch, ProducerId, Sparse};
+use chronik_types::{Millis, Offset, ProducerEpoch, ProducerId, SortedMap, Sparse};
 
 use crate::index::AbortedTxn;
 use by_id::ById;
@@ -177,7 +175,7 @@ impl Producers {
     }
 
     /// The last record of each producer.
-    pub(crate) fn last_records(&self) -> BTreeMap<ProducerId, LastRecord> {
+    pub(crate) fn last_records(&self) -> SortedMap<ProducerId, LastRecord> {
         let last = |entry: &Producer| LastRecord {
             data_offset: entry.batches.back().map(|batch| batch.last_offset),
             epoch: entry.epoch,

@@ -3,9 +3,7 @@
 //! An open transaction holds it at its first offset. A completed one does so until its marker is below the high
 //! watermark, since a new leader may not have the marker.
 
-use std::collections::BTreeMap;
-
-use chronik_types::{Offset, ProducerId};
+use chronik_types::{Offset, ProducerId, SortedMap};
 
 /// `None` while there are no such transactions, so that a log without any needs no memory for them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -14,9 +12,9 @@ pub(super) struct Transactions(Option<Box<Unstable>>);
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Unstable {
     /// The producers of the open transactions, by first offset.
-    open: BTreeMap<Offset, ProducerId>,
+    open: SortedMap<Offset, ProducerId>,
     /// The marker offsets of the completed transactions, by first offset.
-    completed: BTreeMap<Offset, Offset>,
+    completed: SortedMap<Offset, Offset>,
 }
 
 impl Transactions {

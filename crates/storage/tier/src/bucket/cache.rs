@@ -1,7 +1,9 @@
 //! The manifests that were read last. Objects never change, so an entry cannot become stale.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
+
+use chronik_types::SortedMap;
 
 use super::manifest::Manifest;
 
@@ -11,7 +13,7 @@ const BYTES_MAX: usize = 8 << 20;
 /// Manifests by the stem of their key. The oldest entry leaves first.
 #[derive(Default)]
 pub(super) struct Cache {
-    entries: BTreeMap<Arc<str>, Arc<Manifest>>,
+    entries: SortedMap<Arc<str>, Arc<Manifest>>,
     order: VecDeque<Arc<str>>,
     bytes: usize,
 }

@@ -4,7 +4,6 @@
 //! Keys and nonces come from the system's random source and not from `Env`, whose numbers need not be secret. No size
 //! and no decision depends on them, so a simulation stays deterministic.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -12,6 +11,7 @@ use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKe
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use chronik_config::EncryptionConfig;
+use chronik_types::SortedMap;
 use serde::{Deserialize, Serialize};
 
 use super::error::Error;
@@ -25,7 +25,7 @@ pub struct Keys {
     /// The id of the pair for new segments.
     active: Arc<str>,
     public: Vec<u8>,
-    private: BTreeMap<Arc<str>, Vec<u8>>,
+    private: SortedMap<Arc<str>, Vec<u8>>,
 }
 
 /// The member `encryption` of a manifest.
@@ -56,7 +56,7 @@ impl Keys {
         config: &EncryptionConfig,
         mut read_file: impl FnMut(&str) -> Result<Vec<u8>, String>,
     ) -> Result<Keys, String> {
-        let mut keys = Keys { active: config.active.clone(), public: Vec::new(), private: BTreeMap::new() };
+        let mut keys = Keys { active: config.active.clone(), public: Vec::new(), private: SortedMap::new() };
         for pair in &config.pairs {
             let mut read = |path: &str, label: &str| {
                 let problem = || format!("{path} has no section that begins with -----BEGIN {label}-----");

@@ -4,10 +4,8 @@
 //! their own, so no write is conditional. Before there is an identity, each broker leaves a *probe*,
 //! `.chronik/probes/<id of the metadata topic>/<broker>`, and those that it finds show who shares its store.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
-use chronik_types::{NodeId, TopicId};
+use chronik_types::{NodeId, SortedSet, TopicId};
 
 use super::{Bucket, Error, OWN_FOLDER};
 use crate::RemoteSegment;
@@ -69,7 +67,7 @@ impl Bucket {
     ///
     /// # Errors
     /// The store is unavailable, or refuses the request.
-    pub async fn list_probes(&self, metadata_topic: TopicId) -> Result<BTreeSet<NodeId>, Error> {
+    pub async fn list_probes(&self, metadata_topic: TopicId) -> Result<SortedSet<NodeId>, Error> {
         let folder = probes(metadata_topic);
         let objects = self.list_objects(&folder).await?;
         Ok(objects

@@ -2,13 +2,11 @@
 //!
 //! A listing also shows uploads that never finished, and those of deposed leaders. Callers choose a lineage.
 
-use std::collections::BTreeMap;
-
 use bytes::Buf;
 use chronik_config::LayoutKind;
 use chronik_records::batch::Entry;
 use chronik_runtime::store::Object;
-use chronik_types::{LeaderEpoch, Millis, NodeId, Offset};
+use chronik_types::{LeaderEpoch, Millis, NodeId, Offset, SortedMap};
 use serde_json::Value;
 
 use super::names::{self, IndexKind, LOG, MANIFEST};
@@ -60,7 +58,7 @@ impl Bucket {
         let prefix = &**self.prefix();
         let kind = self.options.layout.kind;
         let wanted = topic.map_or_else(|| prefix.to_owned(), |topic| format!("{prefix}{topic}-"));
-        let mut segments = BTreeMap::<_, Vec<Object>>::new();
+        let mut segments = SortedMap::<_, Vec<Object>>::new();
         let mut foreign = Vec::new();
         for object in self.requests.list(&wanted).await? {
             let Some(name) = object.key.strip_prefix(prefix) else { continue };

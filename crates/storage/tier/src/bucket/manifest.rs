@@ -3,11 +3,10 @@
 //! The plugin refuses unknown members, except within `remoteLogSegmentMetadata`, which it never reads. Our additions
 //! are there. Reading a segment does not depend on that member; only describing it without the catalog does.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::OnceLock;
 
-use chronik_types::{LeaderEpoch, Millis, NodeId, Offset};
+use chronik_types::{LeaderEpoch, Millis, NodeId, Offset, SortedMap};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -68,7 +67,7 @@ struct Metadata {
     max_timestamp_ms: i64,
     broker_id: i32,
     event_timestamp_ms: i64,
-    segment_leader_epochs: BTreeMap<i32, i64>,
+    segment_leader_epochs: SortedMap<i32, i64>,
 }
 
 /// What an upload has written.
@@ -83,7 +82,8 @@ pub(super) struct Written {
 
 /// Returns the manifest of a segment.
 pub(super) fn encode(segment: &RemoteSegment, written: Written, extra: Option<Value>) -> Vec<u8> {
-    let epochs: BTreeMap<i32, i64> = segment.epochs.iter().map(|(epoch, start)| (epoch.0, start.0)).collect();
+    let epochs: SortedMap<i32, i64> =
+        segment.epochs.iter().map(|(epoch, start)| (epoch.0, start.0)).collect();
     let mut metadata = json!({
         "remoteLogSegmentId": identity(&segment.partition, segment.id),
         "startOffset": segment.start.0,

@@ -8,10 +8,10 @@ mod snapshot;
 #[cfg(test)]
 pub(crate) mod tests;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
-use chronik_types::{Millis, PartitionIndex, TopicId};
+use chronik_types::{Millis, PartitionIndex, SortedMap, SortedSet, TopicId};
 
 use crate::bucket::StoreId;
 use crate::records::{PartitionId, Record, RemoteSegment, SegmentId, SegmentState};
@@ -26,8 +26,8 @@ static NO_SEGMENTS: Segments = Segments::new();
 /// The remote segments of some partitions.
 #[derive(Debug, Default)]
 pub struct Catalog {
-    partitions: BTreeMap<(TopicId, PartitionIndex), (PartitionId, Segments)>,
-    deleted: BTreeSet<SegmentId>,
+    partitions: SortedMap<(TopicId, PartitionIndex), (PartitionId, Segments)>,
+    deleted: SortedSet<SegmentId>,
     /// The same ids, oldest first.
     deletions: VecDeque<(Millis, SegmentId)>,
     store: Option<StoreId>,

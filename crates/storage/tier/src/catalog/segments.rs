@@ -8,11 +8,10 @@
 //! Unlike Kafka's catalog, this one has no highest uploaded offset that outlives the segments: what is covered follows
 //! from the segments that are finished now.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use chronik_types::{LeaderEpoch, Millis, Offset};
+use chronik_types::{LeaderEpoch, Millis, Offset, SortedMap, SortedSet};
 use uuid::Uuid;
 
 use crate::lineage::{Lineage, runs_of};
@@ -51,16 +50,16 @@ struct Piece {
     segment: Arc<RemoteSegment>,
 }
 
-type ByStart = BTreeMap<(Offset, SegmentId), Arc<RemoteSegment>>;
+type ByStart = SortedMap<(Offset, SegmentId), Arc<RemoteSegment>>;
 
 /// The remote segments of a partition.
 #[derive(Debug, Default)]
 pub struct Segments {
-    pub(super) entries: BTreeMap<SegmentId, Entry>,
+    pub(super) entries: SortedMap<SegmentId, Entry>,
     finished: ByStart,
-    unfinished: BTreeSet<SegmentId>,
+    unfinished: SortedSet<SegmentId>,
     /// By epoch and first offset.
-    pieces: BTreeMap<(LeaderEpoch, Offset), Piece>,
+    pieces: SortedMap<(LeaderEpoch, Offset), Piece>,
     shadowed: ByStart,
     finishes: u64,
     /// The number of finished segments that have an origin.
@@ -72,11 +71,11 @@ pub struct Segments {
 impl Segments {
     pub(super) const fn new() -> Segments {
         Segments {
-            entries: BTreeMap::new(),
-            finished: BTreeMap::new(),
-            unfinished: BTreeSet::new(),
-            pieces: BTreeMap::new(),
-            shadowed: BTreeMap::new(),
+            entries: SortedMap::new(),
+            finished: SortedMap::new(),
+            unfinished: SortedSet::new(),
+            pieces: SortedMap::new(),
+            shadowed: SortedMap::new(),
             finishes: 0,
             restored: 0,
             size_bytes: 0,
@@ -211,7 +210,7 @@ impl Segments {
     /// Returns the finished segments that may have offsets outside of a log's spans, each with the number of its
     /// offsets inside. Does not visit the other segments.
     pub(crate) fn partly_unused(&self, lineage: &Lineage) -> Vec<(&Arc<RemoteSegment>, i64)> {
-        let mut found: BTreeMap<_, _> = self.shadowed.iter().map(|(key, segment)| (*key, segment)).collect();
+        let mut found: SortedMap<_, _> = self.shadowed.iter().map(|(key, segment)| (*key, segment)).collect();
         let mut from = (LeaderEpoch(i32::MIN), Offset(i64::MIN));
         let past_all = (LeaderEpoch(i32::MAX), Offset(i64::MAX)..Offset(i64::MAX));
         for (epoch, run) in lineage.runs().chain([past_all]) {

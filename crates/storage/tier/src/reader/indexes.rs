@@ -1,11 +1,11 @@
 //! Opens segments and loads their indexes, a bounded number at a time, and keeps the latest indexes in memory.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_runtime::env::Urgency;
+use chronik_types::{SortedMap, SortedSet};
 use futures_util::lock::Mutex;
 
 use super::memory::IDLE;
@@ -34,8 +34,8 @@ impl Lanes {
 #[derive(Default)]
 pub(super) struct IndexCache {
     /// Each with the time of its last use.
-    entries: BTreeMap<Key, (Duration, Bytes)>,
-    by_use: BTreeSet<(Duration, Key)>,
+    entries: SortedMap<Key, (Duration, Bytes)>,
+    by_use: SortedSet<(Duration, Key)>,
     pub(super) bytes: u64,
 }
 

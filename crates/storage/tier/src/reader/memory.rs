@@ -8,11 +8,11 @@
 //! A reader that queues holds no reservation, and partial batches take at most a quarter of the memory, so readers
 //! cannot wait for each other.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::task::Waker;
 use std::time::Duration;
 
-use chronik_types::{ErrorCode, Offset, PartitionIndex, TopicId};
+use chronik_types::{ErrorCode, Offset, PartitionIndex, SortedMap, SortedSet, TopicId};
 
 use super::indexes::IndexCache;
 use super::split::Piece;
@@ -109,7 +109,7 @@ struct Account {
     /// The bytes that were consumed. A tenth is forgotten every second.
     recent: u64,
     /// The readers that wait for memory, with the amount, by ticket.
-    queue: BTreeMap<u64, (u64, u64)>,
+    queue: SortedMap<u64, (u64, u64)>,
     /// Whether the client waits although it may hold enough: it does not want those batches now.
     is_starved: bool,
 }
@@ -119,12 +119,12 @@ pub(super) struct Memory {
     /// These two are set whenever the lock is taken.
     pub(super) now: Duration,
     pub(super) limits: Limits,
-    pub(super) readers: BTreeMap<u64, Reader>,
-    by_partition: BTreeMap<Key, Vec<u64>>,
-    accounts: BTreeMap<Client, Account>,
+    pub(super) readers: SortedMap<u64, Reader>,
+    by_partition: SortedMap<Key, Vec<u64>>,
+    accounts: SortedMap<Client, Account>,
     /// The clients that have a queue, and the readers that keep sent batches.
-    queued: BTreeSet<Client>,
-    with_sent: BTreeSet<u64>,
+    queued: SortedSet<Client>,
+    with_sent: SortedSet<u64>,
     pub(super) usage: Usage,
     pub(super) indexes: IndexCache,
     /// Whether the next in line waits for memory or for the quota, and not for its own allowance.

@@ -4,10 +4,9 @@
 //! the ones they replace. They contradict each other only after an unclean election. Then the latest leader wins.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 use std::ops::Range;
 
-use chronik_types::{LeaderEpoch, Offset};
+use chronik_types::{LeaderEpoch, Offset, SortedMap};
 
 use crate::RemoteSegment;
 
@@ -54,8 +53,8 @@ fn rank(segment: &RemoteSegment) -> impl Ord + use<> {
 fn epoch_ranges<'a>(
     lists: impl Iterator<Item = &'a [(LeaderEpoch, Offset)]>,
     end: Offset,
-) -> BTreeMap<LeaderEpoch, Range<Offset>> {
-    let mut ranges = BTreeMap::new();
+) -> SortedMap<LeaderEpoch, Range<Offset>> {
+    let mut ranges = SortedMap::new();
     let mut lowest = LeaderEpoch(i32::MAX);
     let mut first = end;
     for &(epoch, start) in lists.flat_map(|list| list.iter().rev()) {
@@ -68,7 +67,7 @@ fn epoch_ranges<'a>(
 }
 
 /// Returns the first offset of `segment` that has another epoch in the lineage, or else its end.
-fn agrees_until(segment: &RemoteSegment, epochs: &BTreeMap<LeaderEpoch, Range<Offset>>) -> Offset {
+fn agrees_until(segment: &RemoteSegment, epochs: &SortedMap<LeaderEpoch, Range<Offset>>) -> Offset {
     let ends = segment.epochs.iter().skip(1).map(|(_, start)| *start).chain([segment.end]);
     for (&(epoch, from), to) in segment.epochs.iter().zip(ends) {
         if epoch.0 < 0 || to <= from {
@@ -94,7 +93,7 @@ pub(super) fn cut(segment: &RemoteSegment, end: Offset) -> Option<RemoteSegment>
 pub(super) fn reduce(mut segments: Vec<RemoteSegment>) -> Vec<RemoteSegment> {
     segments.sort_unstable_by_key(|segment| Reverse((segment.event_time, segment.id)));
     // The ends of ranges that do not touch, by their starts.
-    let mut covered: BTreeMap<Offset, Offset> = BTreeMap::new();
+    let mut covered: SortedMap<Offset, Offset> = SortedMap::new();
     segments.retain(|segment| {
         let mut start = segment.start;
         let mut end = segment.end;

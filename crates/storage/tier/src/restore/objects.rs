@@ -3,9 +3,7 @@
 //! No object is overwritten, so a write that lands late replaces nothing. A broker writes a new object, then deletes
 //! those that it has merged into it.
 
-use std::collections::BTreeMap;
-
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedMap};
 
 use super::Saved;
 use crate::bucket::{Bucket, Error, OWN_FOLDER};
@@ -63,8 +61,8 @@ pub async fn list_saved(bucket: &Bucket, cluster: Option<&str>) -> Result<Vec<Sa
 ///
 /// # Errors
 /// The store fails, or an object is damaged: without it, deleted records could return.
-pub async fn load(bucket: &Bucket) -> Result<BTreeMap<String, Saved>, Error> {
-    let mut clusters: BTreeMap<String, Saved> = BTreeMap::new();
+pub async fn load(bucket: &Bucket) -> Result<SortedMap<String, Saved>, Error> {
+    let mut clusters: SortedMap<String, Saved> = SortedMap::new();
     let mut merged = Vec::new();
     let mut attempts = 0;
     loop {

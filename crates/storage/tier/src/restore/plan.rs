@@ -3,11 +3,10 @@
 //! The decision depends only on the bucket and on what the partition has now, so it can be repeated after an
 //! interruption, and repeating it follows the bucket.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use chronik_types::{Millis, NodeId, Offset};
+use chronik_types::{Millis, NodeId, Offset, SortedMap};
 use uuid::Uuid;
 
 use super::choose::{cut, holes, reduce};
@@ -123,7 +122,7 @@ impl Restorable {
         if self.end < reached {
             return Err(Obstacle::Behind { bucket: self.end, present: reached });
         }
-        let mut others: BTreeMap<SegmentId, &RemoteSegment> =
+        let mut others: SortedMap<SegmentId, &RemoteSegment> =
             present.segments.iter().map(|segment| (segment.id, segment)).collect();
         let mut step = Step::default();
         for segment in self.segments.iter().filter(|segment| segment.end > present.start) {

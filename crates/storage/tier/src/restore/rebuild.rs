@@ -4,10 +4,9 @@
 //! leader epoch. All lineages are entered, because each replica picks its own. Nothing is entered below the log's
 //! start, and no object is ever marked for deletion.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use chronik_types::{LeaderEpoch, Millis, NodeId, Offset};
+use chronik_types::{LeaderEpoch, Millis, NodeId, Offset, SortedMap, SortedSet};
 
 use super::Ancestor;
 use super::choose::cut;
@@ -25,7 +24,7 @@ pub struct Rebuild {
 
 /// The offsets that some segments have, as ranges that do not touch: their ends by epoch and start.
 #[derive(Default)]
-struct Held(BTreeMap<(LeaderEpoch, Offset), Offset>);
+struct Held(SortedMap<(LeaderEpoch, Offset), Offset>);
 
 impl Held {
     fn add(&mut self, segment: &RemoteSegment) {
@@ -82,13 +81,13 @@ impl Rebuild {
     pub fn plan(
         start: Offset,
         known: &[RemoteSegment],
-        gone: &BTreeSet<SegmentId>,
+        gone: &SortedSet<SegmentId>,
         mut found: Vec<RemoteSegment>,
     ) -> Rebuild {
         let finished = || known.iter().filter(|segment| segment.state == SegmentState::CopyFinished);
         let mut held = Held::default();
         finished().filter(|segment| !gone.contains(&segment.id)).for_each(|segment| held.add(segment));
-        let ids: BTreeSet<SegmentId> = known.iter().map(|segment| segment.id).collect();
+        let ids: SortedSet<SegmentId> = known.iter().map(|segment| segment.id).collect();
         found.retain(|segment| !ids.contains(&segment.id) && !held.covers(segment, start));
         // What this cluster has merged or compacted replaces what it was restored with, whatever the clocks say.
         found.sort_unstable_by_key(|segment| (segment.origin.is_none(), segment.event_time, segment.id));
@@ -156,10 +155,10 @@ mod tests {
             finished(6, 45..50, 1),
             deleting,
         ];
-        let plan = Rebuild::plan(Offset(10), &known, &BTreeSet::new(), found.clone());
+        let plan = Rebuild::plan(Offset(10), &known, &SortedSet::new(), found.clone());
         assert_eq!((ids(&plan.additions), ids(&plan.removals)), (vec![3, 6, 8], vec![]));
         let known = [&known[..], &plan.additions].concat();
-        assert_eq!(Rebuild::plan(Offset(10), &known, &BTreeSet::new(), found), Rebuild::default());
+        assert_eq!(Rebuild::plan(Offset(10), &known, &SortedSet::new(), found), Rebuild::default());
     }
 
     #[test]

@@ -4,12 +4,11 @@
 //! the order of writes nor a deposed writer matters. The encoding is JSON in a zstd frame with a checksum; readers
 //! ignore members that they do not know.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::io::{Read, Write};
 
 use bytes::Bytes;
-use chronik_types::{Offset, PartitionIndex, TopicId, uuid_from_text};
+use chronik_types::{Offset, PartitionIndex, SortedMap, SortedSet, TopicId, uuid_from_text};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -47,12 +46,12 @@ pub struct Saved {
     pub time: i64,
     pub topics: Topics,
     /// The partitions of tiered topics that do not begin at 0 or were restored, by topic and index.
-    pub partitions: BTreeMap<Id, BTreeMap<i32, SavedPartition>>,
+    pub partitions: SortedMap<Id, SortedMap<i32, SavedPartition>>,
     /// By partition of `__consumer_offsets`.
-    pub offsets: BTreeMap<i32, SavedOffsets>,
+    pub offsets: SortedMap<i32, SavedOffsets>,
     /// The start offsets of share groups, by partition of `__share_group_state`.
     #[serde(default)]
-    pub share_offsets: BTreeMap<i32, SavedOffsets>,
+    pub share_offsets: SortedMap<i32, SavedOffsets>,
 }
 
 /// The topics, and the other metadata, at one offset of the metadata log. A topic that is not among them is not
@@ -61,11 +60,11 @@ pub struct Saved {
 pub struct Topics {
     pub version: i64,
     /// The brokers' values of the topic settings that decide which records are taken and kept.
-    pub defaults: BTreeMap<String, String>,
-    pub all: BTreeMap<Id, SavedTopic>,
+    pub defaults: SortedMap<String, String>,
+    pub all: SortedMap<Id, SavedTopic>,
     /// The settings of each group that has any.
     #[serde(default)]
-    pub group_settings: BTreeMap<String, BTreeMap<String, String>>,
+    pub group_settings: SortedMap<String, SortedMap<String, String>>,
     /// The cluster has handed out no producer id at or above this one.
     #[serde(default)]
     pub producer_ids_end: Option<i64>,
@@ -82,9 +81,9 @@ pub struct Topics {
 #[serde(default)]
 pub struct Unsaved {
     /// The number of items, by the word of their [`chronik_config::StateKind`].
-    pub counts: BTreeMap<String, usize>,
+    pub counts: SortedMap<String, usize>,
     /// The keys that are set dynamically, for the cluster or for a broker.
-    pub broker_settings: BTreeSet<String>,
+    pub broker_settings: SortedSet<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -95,7 +94,7 @@ pub struct SavedTopic {
     pub replication_factor: Option<i16>,
     pub is_tiered: bool,
     /// The topic's own settings.
-    pub settings: BTreeMap<String, String>,
+    pub settings: SortedMap<String, String>,
     /// If the topic was itself restored: the folder from which its table is copied.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub table_origin: Option<String>,
@@ -122,7 +121,7 @@ pub struct Ancestor {
 }
 
 /// Committed offsets by group, topic and partition.
-pub type Groups = BTreeMap<String, BTreeMap<Id, BTreeMap<i32, SavedOffset>>>;
+pub type Groups = SortedMap<String, SortedMap<Id, SortedMap<i32, SavedOffset>>>;
 
 /// A committed offset and its metadata.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,12 +4,10 @@
 //! each change and then deletes the earlier ones, and a reader takes the one with the highest version. The last copy of
 //! a topic that was deleted stays, since nothing else has its schemas.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use chronik_records::batch::Record;
 use chronik_runtime::env::Urgency;
-use chronik_types::{Offset, TopicId};
+use chronik_types::{Offset, SortedMap, TopicId};
 use serde::{Deserialize, Serialize};
 
 use super::objects::{ATTEMPTS_MAX, SUFFIX};
@@ -19,7 +17,7 @@ use crate::bucket::{Bucket, Error, OWN_FOLDER};
 /// The last record of each key of the registry's topic. Keys and values are JSON, and so text.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedSchemas {
-    pub records: BTreeMap<String, SavedRecord>,
+    pub records: SortedMap<String, SavedRecord>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

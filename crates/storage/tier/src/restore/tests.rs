@@ -1,10 +1,9 @@
 //! The choice of a lineage, the plan of a restore, and the saved state.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_fakes::store::MemoryStore;
-use chronik_types::{LeaderEpoch, Millis, NodeId, Offset, PartitionIndex, ProducerId, TopicId};
+use chronik_types::{LeaderEpoch, Millis, NodeId, Offset, PartitionIndex, ProducerId, SortedMap, TopicId};
 use futures_util::FutureExt;
 use uuid::Uuid;
 
@@ -193,7 +192,7 @@ fn saved(version: i64, topics: u128, start: i64, (epoch, committed): (i32, i64))
     let all = (1..=topics).map(|topic| (id(topic), SavedTopic::default())).collect();
     saved.topics = Topics { version, all, ..Topics::default() };
     saved.merge_partition(id(1).0, PartitionIndex(0), SavedPartition { start, ancestors: Vec::new() });
-    let offsets = BTreeMap::from([(id(1), BTreeMap::from([(0, SavedOffset(committed, "m".into()))]))]);
+    let offsets = SortedMap::from([(id(1), SortedMap::from([(0, SavedOffset(committed, "m".into()))]))]);
     let groups = Groups::from([("billing".to_owned(), offsets)]);
     saved.offsets.insert(7, SavedOffsets { version: (epoch, committed), groups });
     saved

@@ -6,11 +6,10 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-use chronik_types::{LeaderEpoch, Millis, Offset};
+use chronik_types::{LeaderEpoch, Millis, Offset, SortedSet};
 
 use crate::{Lineage, RemoteSegment, Segments, Span};
 
@@ -31,7 +30,7 @@ pub fn spans(segments: &Segments, lineage: &Lineage) -> Vec<Span> {
 
 /// Returns the valid segments that serve no offset because others cover them, each with the time since when.
 pub fn replaced(segments: &Segments, lineage: &Lineage, spans: &[Span]) -> Vec<(Arc<RemoteSegment>, Millis)> {
-    let used: BTreeSet<_> = spans.iter().map(|span| span.segment.id).collect();
+    let used: SortedSet<_> = spans.iter().map(|span| span.segment.id).collect();
     let since = |old: &RemoteSegment| {
         let mut from = old.start.max(lineage.start);
         let mut since = None;

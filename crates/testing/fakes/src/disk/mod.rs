@@ -7,7 +7,6 @@ mod dice;
 mod fault;
 mod node;
 
-use std::collections::BTreeMap;
 use std::hash::BuildHasher;
 use std::io::{self, ErrorKind, IoSlice};
 use std::path::{Component, Path, PathBuf};
@@ -15,6 +14,7 @@ use std::sync::Arc;
 
 use chronik_log::disk::policy::{Policy, PolicySource};
 use chronik_log::disk::{Disk, Entry, File, FileSystem, Lock, Mode, Space, Stamp};
+use chronik_types::SortedMap;
 use foldhash::quality::FixedState;
 use parking_lot::{Mutex, MutexGuard};
 
@@ -45,7 +45,7 @@ pub struct Counts {
 #[derive(Debug)]
 struct State {
     dice: Rng,
-    nodes: BTreeMap<NodeId, Node>,
+    nodes: SortedMap<NodeId, Node>,
     next_node: NodeId,
     /// Incremented by each crash, which invalidates the handles opened before it.
     generation: u64,
@@ -56,7 +56,7 @@ struct State {
     prefers_whole_syncs: bool,
     policy: Policy,
     /// The open files, each with the path at which it was first opened and the number of its handles.
-    open: BTreeMap<NodeId, (PathBuf, usize)>,
+    open: SortedMap<NodeId, (PathBuf, usize)>,
 }
 
 impl MemoryDisk {
@@ -64,7 +64,7 @@ impl MemoryDisk {
     pub fn new(seed: u64) -> MemoryDisk {
         let state = State {
             dice: Rng::new(seed),
-            nodes: BTreeMap::from([(ROOT, Node::Dir(DirNode::default()))]),
+            nodes: SortedMap::from([(ROOT, Node::Dir(DirNode::default()))]),
             next_node: ROOT + 1,
             generation: 0,
             capacity: u64::MAX,
@@ -73,7 +73,7 @@ impl MemoryDisk {
             counts: Counts::default(),
             prefers_whole_syncs: false,
             policy: Policy::default(),
-            open: BTreeMap::new(),
+            open: SortedMap::new(),
         };
         MemoryDisk { state: Arc::new(Mutex::new(state)) }
     }

@@ -5,7 +5,7 @@
 //! sectors, and may apply or drop each length change. A directory keeps a journal of its changes since the last sync,
 //! of which a crash persists a prefix.
 
-use std::collections::BTreeMap;
+use chronik_types::SortedMap;
 
 use super::dice::Rng;
 
@@ -133,8 +133,8 @@ fn tear(durable: &mut Vec<u8>, at: usize, bytes: &[u8], dice: &mut Rng) {
 
 #[derive(Debug, Default)]
 pub(super) struct DirNode {
-    pub(super) live: BTreeMap<String, NodeId>,
-    durable: BTreeMap<String, NodeId>,
+    pub(super) live: SortedMap<String, NodeId>,
+    durable: SortedMap<String, NodeId>,
     journal: Vec<Vec<(String, Option<NodeId>)>>,
 }
 
@@ -160,7 +160,7 @@ impl DirNode {
     }
 }
 
-fn apply(entries: &mut BTreeMap<String, NodeId>, changes: &[(String, Option<NodeId>)]) {
+fn apply(entries: &mut SortedMap<String, NodeId>, changes: &[(String, Option<NodeId>)]) {
     for (name, node) in changes {
         match node {
             Some(node) => {

@@ -4,7 +4,7 @@
 //! key and value. A dead letter may be written more than once, and a record that compaction or DeleteRecords has
 //! removed needs none.
 
-use std::collections::BTreeSet;
+use chronik_types::SortedSet;
 
 use super::history::{History, Position, Verdict};
 use super::log::{Content, Log};
@@ -48,7 +48,7 @@ pub(super) fn check(history: &History, logs: &[Log], letters: &[DeadLetter]) -> 
             ));
         }
     }
-    let written: BTreeSet<Position> = letters.iter().map(|letter| letter.position).collect();
+    let written: SortedSet<Position> = letters.iter().map(|letter| letter.position).collect();
     let is_missing = |position: &Position| {
         let trail = history.trail(*position);
         let is_dead = trail.is(Verdict::Reject) || !trail.may_be(Verdict::Accept);

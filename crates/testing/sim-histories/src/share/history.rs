@@ -1,7 +1,8 @@
 //! What the members of a share group sent and received.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
+
+use chronik_types::SortedMap;
 
 use super::log::{Content, Log};
 use crate::Violation;
@@ -110,7 +111,7 @@ pub struct History {
     /// The group's settings.
     pub rules: Rules,
     /// The offsets that were delivered.
-    pub trails: BTreeMap<Position, Trail>,
+    pub trails: SortedMap<Position, Trail>,
     /// The fetches without a response.
     pub lost: Vec<LostFetch>,
     /// For each share session, when the last request was sent that found it open.
@@ -118,7 +119,7 @@ pub struct History {
     /// When the first member was started.
     pub began: Duration,
     /// When each partition was first assigned to a member.
-    pub assigned: BTreeMap<i32, Duration>,
+    pub assigned: SortedMap<i32, Duration>,
 }
 
 /// The history of an offset that was never delivered.
@@ -127,8 +128,8 @@ static UNSEEN: Trail = Trail { deliveries: Vec::new(), acknowledgements: Vec::ne
 impl History {
     /// An empty history.
     pub fn new(rules: Rules) -> History {
-        let trails = BTreeMap::new();
-        let assigned = BTreeMap::new();
+        let trails = SortedMap::new();
+        let assigned = SortedMap::new();
         History { rules, trails, lost: Vec::new(), sessions: Vec::new(), began: Duration::ZERO, assigned }
     }
 

@@ -1,10 +1,9 @@
 //! A partition's log as an ordinary consumer reads it at the end of a run, and what follows from it for each offset.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use chronik_records::batch::{BatchError, BatchIter, ControlType, Records, decompress};
-use chronik_types::Millis;
+use chronik_types::{Millis, SortedMap, SortedSet};
 
 use chronik_sim_world::world::EPOCH_MS;
 
@@ -41,19 +40,19 @@ pub enum Entry {
 #[derive(Clone, Debug, Default)]
 pub struct Log {
     start: i64,
-    entries: BTreeMap<i64, Entry>,
+    entries: SortedMap<i64, Entry>,
     /// The records that compaction may remove. Replicas compact independently, so another leader may have lacked them.
-    removable: BTreeSet<i64>,
+    removable: SortedSet<i64>,
     /// For each record, the latest create time up to it, counted from the start of the simulation.
-    times: BTreeMap<i64, Duration>,
+    times: SortedMap<i64, Duration>,
 }
 
 impl Log {
     /// A log that has these entries, and the log start offset `start`.
-    pub fn new(start: i64, entries: BTreeMap<i64, Entry>, is_compacted: bool) -> Log {
+    pub fn new(start: i64, entries: SortedMap<i64, Entry>, is_compacted: bool) -> Log {
         let mut log = Log { start, entries, ..Log::default() };
         let mut latest = 0;
-        let mut last_of_key = BTreeMap::new();
+        let mut last_of_key = SortedMap::new();
         for (&offset, entry) in &log.entries {
             let Entry::Record(content) = entry else { continue };
             latest = latest.max(content.timestamp.0 - EPOCH_MS);
@@ -120,8 +119,8 @@ impl Log {
 ///
 /// # Errors
 /// A batch is damaged.
-pub fn entries(bytes: &[u8]) -> Result<BTreeMap<i64, Entry>, BatchError> {
-    let mut found = BTreeMap::new();
+pub fn entries(bytes: &[u8]) -> Result<SortedMap<i64, Entry>, BatchError> {
+    let mut found = SortedMap::new();
     for batch in BatchIter::new(bytes).map_while(Result::ok) {
         batch.verify_crc()?;
         let header = batch.header();

@@ -1,10 +1,10 @@
 //! The cluster is lost, and a new one is restored from the bucket. It owes the records that were uploaded, at their
 //! offsets, and every schema under its id. Those in a schedule are still pending, or are delivered, perhaps again.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
+use chronik_types::SortedMap;
 
 use crate::draw::DEAD_LETTERS;
 use crate::excuses::{ALL, CATALOG, Excuse, SCHEMAS};
@@ -72,12 +72,12 @@ impl Operator {
     }
 
     /// Returns the last uploaded offset of each partition that has one.
-    fn uploaded(&mut self) -> Result<BTreeMap<(String, i32), i64>> {
+    fn uploaded(&mut self) -> Result<SortedMap<(String, i32), i64>> {
         let wire = &mut self.wire;
         wire.forget_routes();
         let topics = &self.topics;
         let uploaded = self.client.block_on(async {
-            let mut uploaded = BTreeMap::new();
+            let mut uploaded = SortedMap::new();
             for topic in topics.iter().filter(|topic| !topic.is_internal) {
                 let route = wire.route(&topic.name).await?;
                 for (partition, address) in route.leaders() {

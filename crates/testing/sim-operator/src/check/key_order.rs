@@ -1,9 +1,8 @@
 //! With `chronik.share.order=key`, no record is delivered after a later one of its key, and no two records of a key are
 //! under valid locks at once, whoever has granted them.
 
-use std::collections::BTreeMap;
-
 use anyhow::{Result, bail, ensure};
+use chronik_types::SortedMap;
 
 use super::records::Log;
 use crate::excuses::Excuse;
@@ -25,7 +24,7 @@ impl Operator {
                 && !self.excuses.covers(Excuse::Reorder, &job.group, it.round)
                 && !self.may_start_over(job, it.round)
         };
-        let mut earlier: BTreeMap<_, Vec<&Delivery>> = BTreeMap::new();
+        let mut earlier: SortedMap<_, Vec<&Delivery>> = SortedMap::new();
         let mut has_order = false;
         for next in ledger.queues[&job.group].deliveries.iter().filter(is_judged) {
             let earlier = earlier.entry((next.place.topic_id, next.place.partition, &next.key)).or_default();

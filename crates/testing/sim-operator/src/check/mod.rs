@@ -19,13 +19,12 @@ mod table_rows;
 mod tables;
 mod undo;
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use chronik_admin::health::Trouble;
 use chronik_admin::schemas::Registry;
-use chronik_types::ErrorCode;
+use chronik_types::{ErrorCode, SortedSet};
 
 use crate::coverage::pairs;
 use crate::excuses::{ALL, CATALOG, Excuse, OFFSETS, SCHEMAS};
@@ -262,7 +261,7 @@ impl Operator {
             self.coverage.pairs.extend(pairs(&features.into_iter().collect::<Vec<_>>()));
         }
         ledger.lost_commits.clear();
-        ledger.queues.values_mut().for_each(|queue| queue.rejected = BTreeSet::new());
+        ledger.queues.values_mut().for_each(|queue| queue.rejected = SortedSet::new());
         ledger.round += 1;
         self.excuses.round = ledger.round;
         self.settings = Settings { checked, ..Settings::default() };

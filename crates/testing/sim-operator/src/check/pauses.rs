@@ -2,9 +2,8 @@
 //!
 //! That no such record is forgotten is a part of `queues`.
 
-use std::collections::BTreeMap;
-
 use anyhow::{Result, ensure};
+use chronik_types::SortedMap;
 
 use crate::excuses::{ALL, Excuse};
 use crate::ledger::{Delivery, Feature, Job, Place};
@@ -28,7 +27,7 @@ impl Operator {
             return Ok(());
         };
         let ledger = &mut *self.ledger.lock();
-        let mut earlier: BTreeMap<Place, Vec<&Delivery>> = BTreeMap::new();
+        let mut earlier: SortedMap<Place, Vec<&Delivery>> = SortedMap::new();
         let mut has_paused = false;
         for next in &ledger.queues[&job.group].deliveries {
             let earlier = earlier.entry(next.place).or_default();

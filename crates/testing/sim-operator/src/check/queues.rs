@@ -1,9 +1,8 @@
 //! A queue finishes every record within a bound, delivers each before that, and has a dead letter of each rejected one.
 
-use std::collections::BTreeSet;
-
 use anyhow::{Context, Result, ensure};
 use chronik_admin::group::share;
+use chronik_types::SortedSet;
 
 use super::records::Log;
 use crate::draw::DEAD_LETTERS;
@@ -120,7 +119,7 @@ impl Operator {
             .map(|(_, count)| count)
             .sum::<usize>();
         // A record that is released once has one attempt less.
-        if resets != BTreeSet::from([Some("earliest")])
+        if resets != SortedSet::from([Some("earliest")])
             || lost_fetches + 1 >= if is_limited { ATTEMPTS_MIN } else { ATTEMPTS }
         {
             self.excuses.give(Excuse::Move, &job.group, "share.auto.offset.reset, or lost fetches");
@@ -168,7 +167,7 @@ impl Operator {
         Ok(())
     }
 
-    fn check_letters(&mut self, job: &Job, mut rejected: BTreeSet<(i32, i64)>) -> Result<()> {
+    fn check_letters(&mut self, job: &Job, mut rejected: SortedSet<(i32, i64)>) -> Result<()> {
         let level = Level::Group(job.group.clone());
         let name = self.settings.constant(&level, "errors.deadletterqueue.topic.name", "");
         let round = self.excuses.round;

@@ -1,10 +1,9 @@
 //! What was acknowledged or read stays readable: at its offset, once, with the same bytes, and a transaction as a whole.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail, ensure};
-use chronik_types::{ErrorCode, TopicId};
+use chronik_types::{ErrorCode, SortedMap, SortedSet, TopicId};
 
 use crate::coverage::Verdict;
 use crate::excuses::{Excuse, Excuses};
@@ -27,7 +26,7 @@ pub(crate) struct Log {
 
 impl Operator {
     pub(super) fn check_records(&mut self, reads_followers: bool) -> Result<()> {
-        let topics: BTreeSet<String> =
+        let topics: SortedSet<String> =
             self.ledger.lock().records.iter().map(|record| record.topic.clone()).collect();
         for topic in topics {
             self.check_topic(&topic, reads_followers)?;
@@ -65,7 +64,7 @@ impl Operator {
             );
         }
         logs.iter().try_for_each(|log| judge.check(log, &owed))?;
-        let found: BTreeSet<usize> =
+        let found: SortedSet<usize> =
             logs.iter().flat_map(|log| &log.records).filter_map(Found::serial).collect();
         let readers = ledger.jobs(|_| true).into_iter().filter(|job| job.topic == topic);
         let groups: Vec<String> = readers.map(|job| job.group).collect();
@@ -169,7 +168,7 @@ struct Judge<'a> {
 impl Judge<'_> {
     fn check(&self, log: &Log, owed: &[usize]) -> Result<()> {
         let place = format!("{}-{}", self.topic, log.partition);
-        let mut found = BTreeMap::new();
+        let mut found = SortedMap::new();
         for record in &log.records {
             let Some(serial) = record.serial() else { continue };
             let sent = &self.ledger.records[serial];
@@ -192,7 +191,7 @@ impl Judge<'_> {
                 "aborted: record {serial} at {place}@{at} is visible, and was never committed"
             );
         }
-        let visible: BTreeSet<usize> = found
+        let visible: SortedSet<usize> = found
             .keys()
             .map(|serial| &self.ledger.records[*serial])
             .filter(|sent| !self.excuses.may_tear(sent))

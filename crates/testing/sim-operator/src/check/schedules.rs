@@ -4,13 +4,12 @@
 //!
 //! Some records are due long after the run, so a schedule that delivers the others is held up by none.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use chronik_calls::ListScheduledRecords;
 use chronik_calls::schedule::{LISTED_MAX, NEVER, Pending, Select};
-use chronik_types::{TopicId, java};
+use chronik_types::{SortedMap, SortedSet, TopicId, java};
 
 use super::GRACE;
 use super::records::Log;
@@ -51,12 +50,12 @@ const VALIDATION: [&str; 6] = [
 struct Listed {
     id: TopicId,
     /// By partition and offset.
-    pending: BTreeMap<(i32, i64), Pending>,
+    pending: SortedMap<(i32, i64), Pending>,
 }
 
 impl Operator {
     /// Returns each schedule that has a producer, with its target.
-    pub(super) fn schedules(&self) -> BTreeSet<(String, String)> {
+    pub(super) fn schedules(&self) -> SortedSet<(String, String)> {
         let jobs: Vec<Job> = self.ledger.lock().jobs(|_| true);
         jobs.into_iter().filter_map(|job| Some((job.topic, job.target?))).collect()
     }
@@ -179,7 +178,7 @@ impl Operator {
         wire.timeout = LIST_TIMEOUT;
         let listed = self.client.block_on(async {
             let route = wire.route(schedule).await?;
-            let mut pending = BTreeMap::new();
+            let mut pending = SortedMap::new();
             for (partition, leader) in route.leaders() {
                 let topic = schedule.to_owned();
                 let call =
@@ -234,7 +233,7 @@ struct Judge<'a> {
 
 impl Judge<'_> {
     fn check_log(&self, log: &Log) -> Result<()> {
-        let mut last_of_time = BTreeMap::new();
+        let mut last_of_time = SortedMap::new();
         for (number, found) in log.records.iter().filter_map(|found| Some((found.scheduled()?, found))) {
             let record = &self.ledger.scheduled[number];
             let sent = &record.sent;
@@ -287,7 +286,7 @@ impl Judge<'_> {
         let Some(first_ms) = record.arrivals.values().min() else { return Ok(()) };
         ensure!(record.when != When::Never, "cancelled: a cancellation has arrived");
         ensure!(!self.is_aborted(record), "aborted: it has arrived, and was never committed");
-        let topics: BTreeSet<_> = record.arrivals.keys().map(|place| place.topic_id).collect();
+        let topics: SortedSet<_> = record.arrivals.keys().map(|place| place.topic_id).collect();
         ensure!(
             record.arrivals.len() == topics.len() || self.may_repeat(record),
             "repeated: it has arrived twice"

@@ -3,9 +3,8 @@
 //!
 //! It may differ from its topic only where it records a gap, and a gap needs an excuse.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use anyhow::{Result, bail, ensure};
+use chronik_types::{SortedMap, SortedSet};
 
 use super::records::Log;
 use crate::excuses::{Excuse, Excuses};
@@ -24,9 +23,9 @@ pub(super) struct Judge<'a> {
     logs: &'a [Log],
     /// The records of the ledger that are certain to be in the topic, or to have been.
     committed: Vec<Due<'a>>,
-    gaps: BTreeSet<Gap>,
+    gaps: SortedSet<Gap>,
     /// The lowest offset of each partition that has had a row.
-    firsts: BTreeMap<i32, i64>,
+    firsts: SortedMap<i32, i64>,
 }
 
 /// A committed record.
@@ -80,7 +79,7 @@ impl<'a> Judge<'a> {
             let Sent { partition, round, .. } = *sent;
             Some(Due { partition, offset: sent.offset?, key: &sent.key, value: sent.value.as_deref(), round })
         });
-        let mut firsts = BTreeMap::new();
+        let mut firsts = SortedMap::new();
         for row in table.views.iter().flat_map(|view| &view.rows) {
             let first = firsts.entry(row.partition).or_insert(row.offset);
             *first = row.offset.min(*first);
@@ -98,7 +97,7 @@ impl<'a> Judge<'a> {
         if self.table.entry.mode == "append" {
             self.check_removed()?;
         }
-        let rows: BTreeSet<&Row> =
+        let rows: SortedSet<&Row> =
             self.table.views.iter().flat_map(|view| &view.rows).map(|row| &**row).collect();
         rows.into_iter().try_for_each(|row| self.check_origin(row))?;
         self.table.views.iter().try_for_each(|view| {
@@ -109,7 +108,7 @@ impl<'a> Judge<'a> {
 
     /// Checks that no erased or expired row comes back.
     fn check_removed(&self) -> Result<()> {
-        let mut last_views = BTreeMap::new();
+        let mut last_views = SortedMap::new();
         for (at, view) in self.table.views.iter().enumerate() {
             for row in view.rows.iter().filter(|row| !self.is_in_gap(row.partition, row.offset, true)) {
                 let is_back = last_views.insert(origin(row), at).is_some_and(|last| last + 1 < at);
@@ -194,7 +193,7 @@ impl<'a> Judge<'a> {
             after.version
         );
         if self.table.entry.mode == "append" && !self.ever(Excuse::Outdate) {
-            let kept: BTreeSet<_> = after.rows.iter().map(|row| origin(row)).collect();
+            let kept: SortedSet<_> = after.rows.iter().map(|row| origin(row)).collect();
             let mut gone = before.rows.iter().filter(|row| !kept.contains(&origin(row)));
             if let Some(row) = gone.find(|row| !self.is_key_erased(&row.key)) {
                 bail!("table loses a row: {} is not in version {}", self.place(row), after.version);
@@ -241,8 +240,8 @@ impl<'a> Judge<'a> {
     }
 
     fn check_once(&self, view: &View) -> Result<()> {
-        let mut offsets = BTreeSet::new();
-        let mut keys = BTreeSet::new();
+        let mut offsets = SortedSet::new();
+        let mut keys = SortedSet::new();
         for row in &view.rows {
             let replay_end = view.replays.get(&row.partition).map(|(end, _)| end);
             let is_below = replay_end
@@ -278,7 +277,7 @@ impl<'a> Judge<'a> {
                 round: record.serial().map_or(0, |serial| self.ledger.records[serial].round),
             })
         });
-        let mut by_key = BTreeMap::<_, Vec<&Row>>::new();
+        let mut by_key = SortedMap::<_, Vec<&Row>>::new();
         for row in &view.rows {
             by_key.entry((row.partition, &row.key[..])).or_default().push(row);
         }

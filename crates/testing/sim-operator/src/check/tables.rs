@@ -2,14 +2,13 @@
 //! names is ever missing, no table goes unless it is dropped, and one that is dropped leaves no file. `table_rows`
 //! judges the rows.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use chronik_admin::Owner;
 use chronik_config::TableMode;
-use chronik_types::TopicId;
+use chronik_types::{SortedMap, SortedSet, TopicId};
 
 use super::records::Log;
 use super::table_rows::Judge;
@@ -34,11 +33,11 @@ struct Wanted {
     mode: String,
     logs: Vec<Log>,
     /// When its table had caught up, with the version and the orphans that it had then.
-    caught_up: Option<(Duration, u64, BTreeSet<String>)>,
+    caught_up: Option<(Duration, u64, SortedSet<String>)>,
 }
 
 /// The rows of each topic's append table.
-pub(super) type Tables = BTreeMap<String, Vec<Arc<Row>>>;
+pub(super) type Tables = SortedMap<String, Vec<Arc<Row>>>;
 
 impl Seen {
     fn listed(&self, topic_id: TopicId) -> Option<&History> {

@@ -1,12 +1,10 @@
 //! Takes back what the operator has changed in a round, and applies the documented remedies for what he has broken.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use anyhow::{Context, Result, ensure};
 use chronik_admin::{Changes, Owner, Source};
 use chronik_config::TableMode;
 use chronik_metadata::cluster::InternalTopic;
-use chronik_types::ErrorCode;
+use chronik_types::{ErrorCode, SortedMap, SortedSet};
 
 use crate::draw::{DEAD_LETTER_SETTINGS, DEAD_LETTERS, FEATURES, QUEUE_SETTINGS};
 use crate::excuses::{CATALOG, Excuse, SCHEMAS};
@@ -91,7 +89,7 @@ impl Operator {
     }
 
     /// Returns the changes that take a level from its overrides `now` back to those of the last check.
-    fn to_undo(&self, level: &Level, now: &BTreeMap<String, String>) -> Changes {
+    fn to_undo(&self, level: &Level, now: &SortedMap<String, String>) -> Changes {
         let before = self.settings.checked.get(level);
         let topic = if let Level::Topic(name) = level { Some(name.as_str()) } else { None };
         let internal = topic.and_then(|name| InternalTopic::find(name, Some(SCHEMAS)));
@@ -114,7 +112,8 @@ impl Operator {
                 (None, None) => QUEUE_SETTINGS.contains(&&*setting),
             }
         };
-        let keys: BTreeSet<&String> = now.keys().chain(before.into_iter().flat_map(BTreeMap::keys)).collect();
+        let keys: SortedSet<&String> =
+            now.keys().chain(before.into_iter().flat_map(SortedMap::keys)).collect();
         let changes = keys.into_iter().filter(|key| !lasts(key) && (!is_new || was_asked(key)));
         let changes = changes.map(|key| (key.clone(), before.and_then(|all| all.get(key)).cloned()));
         changes.filter(|(key, value)| now.get(key) != value.as_ref()).collect()
@@ -127,7 +126,7 @@ impl Operator {
         for name in self.topics.iter().map(|topic| &topic.name) {
             levels.push((Level::Topic(name.clone()), Owner::Topic(name.clone()), Source::Topic));
         }
-        let mut groups: BTreeSet<String> = self.client.configured_groups()?.into_iter().collect();
+        let mut groups: SortedSet<String> = self.client.configured_groups()?.into_iter().collect();
         groups.extend(
             self.settings
                 .checked

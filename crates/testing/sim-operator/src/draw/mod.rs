@@ -12,11 +12,11 @@ mod names;
 mod queues;
 mod tables;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use chronik_admin::text::joined;
 use chronik_config::{Key, TableMode};
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedMap};
 
 use crate::dice::Dice;
 use crate::excuses::{CATALOG, OFFSETS, SCHEMAS, SHARE_STATE, TABLES, TRANSACTIONS};
@@ -95,7 +95,7 @@ pub(crate) struct Draw {
 }
 
 /// The values of the placeholders in one action.
-type Values = BTreeMap<String, String>;
+type Values = SortedMap<String, String>;
 
 /// Whether a seed has several clusters, where the site has room for them. Each is then small.
 fn has_standby(seed: u64) -> bool {

@@ -1,6 +1,6 @@
 //! Names for topics and groups: those at the edge of what is allowed, and those that Chronik uses itself.
 
-use std::collections::BTreeSet;
+use chronik_types::SortedSet;
 
 /// Returns names that a topic may have.
 pub(super) fn topics() -> Vec<String> {
@@ -33,7 +33,7 @@ pub(super) fn groups() -> Vec<String> {
 
 /// Returns the names with which a topic would collide with one of `files`, or seem to: each name, and what stands
 /// before its number.
-pub(super) fn of_files(files: &BTreeSet<String>) -> Vec<String> {
+pub(super) fn of_files(files: &SortedSet<String>) -> Vec<String> {
     let is_legal = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "._-".contains(c);
     // Names with offsets and ids are many, and all alike.
     let is_wanted = |name: &&str| {
@@ -46,6 +46,6 @@ pub(super) fn of_files(files: &BTreeSet<String>) -> Vec<String> {
         Some((stem, number)) if number.parse::<u32>().is_ok() => stem,
         _ => name,
     });
-    let names: BTreeSet<&str> = stems.filter(is_wanted).collect();
+    let names: SortedSet<&str> = stems.filter(is_wanted).collect();
     names.into_iter().map(String::from).collect()
 }

@@ -2,10 +2,8 @@
 //!
 //! Each commit carries a number. Before the next one the consumer asks what is committed, and so notices a lost commit.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use chronik_admin::Address;
-use chronik_types::{ErrorCode, Name, Offset, PartitionIndex, TopicId};
+use chronik_types::{ErrorCode, Name, Offset, PartitionIndex, SortedMap, SortedSet, TopicId};
 use chronik_wire::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use chronik_wire::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use chronik_wire::messages::streams_group_heartbeat_request::{Subtopology, TopicInfo, Topology};
@@ -42,14 +40,14 @@ pub(super) struct Consumer {
     /// The id that a classic group has given it.
     member_id: Name,
     topic_id: TopicId,
-    positions: BTreeMap<i32, i64>,
+    positions: SortedMap<i32, i64>,
     /// The replica to which it was referred in each partition. It stays there until a fetch fails.
-    referrals: BTreeMap<i32, Address>,
+    referrals: SortedMap<i32, Address>,
     commits: u64,
     /// The number of the last commit that was acknowledged.
     acknowledged: Option<u64>,
     /// The commits without an answer. Each may take effect at any later time.
-    unanswered: BTreeSet<u64>,
+    unanswered: SortedSet<u64>,
 }
 
 impl Consumer {
@@ -59,11 +57,11 @@ impl Consumer {
             member_epoch: JOINS,
             member_id: Name::default(),
             topic_id: TopicId::ZERO,
-            positions: BTreeMap::new(),
-            referrals: BTreeMap::new(),
+            positions: SortedMap::new(),
+            referrals: SortedMap::new(),
             commits: 0,
             acknowledged: None,
-            unanswered: BTreeSet::new(),
+            unanswered: SortedSet::new(),
         }
     }
 

@@ -3,13 +3,12 @@
 //! A batch without an answer is sent again in the next cycle. After any other failure, and after every failure in a
 //! transaction, the producer starts anew, which aborts what it has left open.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_records::batch::{BatchBuilder, Codec, Compression, NewRecord};
-use chronik_types::{ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, TopicId};
+use chronik_types::{ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, SortedMap, SortedSet, TopicId};
 use chronik_wire::client::api_versions_request;
 use chronik_wire::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use chronik_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -39,9 +38,9 @@ struct Session {
     topic_id: TopicId,
     /// Whether it adds partitions to its transactions itself, as before KIP-890.
     adds_partitions: bool,
-    sequences: BTreeMap<i32, i32>,
+    sequences: SortedMap<i32, i32>,
     /// The batch of each partition that has no answer, with the serial numbers of its records.
-    unanswered: BTreeMap<i32, (Bytes, Range<usize>)>,
+    unanswered: SortedMap<i32, (Bytes, Range<usize>)>,
 }
 
 impl Producer {
@@ -97,8 +96,8 @@ impl Producer {
             epoch: response.producer_epoch,
             topic_id: route.id,
             adds_partitions,
-            sequences: BTreeMap::new(),
-            unanswered: BTreeMap::new(),
+            sequences: SortedMap::new(),
+            unanswered: SortedMap::new(),
         })
     }
 
@@ -283,7 +282,7 @@ impl Destination {
             transaction,
             was_read: false,
             is_sent_once: false,
-            excuses: BTreeSet::new(),
+            excuses: SortedSet::new(),
             is_counted: false,
         }
     }

@@ -4,12 +4,11 @@
 //! It rejects large records and a few others, releases a few once, and accepts the rest. A slow one also
 //! holds records, at times beyond their locks, and fails more of them.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronik_admin::Address;
 use chronik_records::batch::BatchIter;
-use chronik_types::{Name, Offset, PartitionIndex};
+use chronik_types::{Name, Offset, PartitionIndex, SortedMap};
 use chronik_wire::client::api_versions_request;
 use chronik_wire::messages::share_acknowledge_request::{
     AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
@@ -114,8 +113,8 @@ async fn work(client: &mut Client, at: Replica<'_>, is_slow: bool) -> Result<(),
     check("ShareFetch", answer.error_code)?;
     let batches = BatchIter::new(&answer.records).map_while(Result::ok);
     let records = batches.filter(|batch| !batch.header().is_control()).flat_map(records_of);
-    let records: BTreeMap<i64, Found> = records.map(|record| (record.offset, record)).collect();
-    let mut verdicts = BTreeMap::new();
+    let records: SortedMap<i64, Found> = records.map(|record| (record.offset, record)).collect();
+    let mut verdicts = SortedMap::new();
     let received = client.wire.env.elapsed();
     let lock = Duration::from_millis(response.acquisition_lock_timeout_ms as u64);
     let hold = Duration::from_millis(if is_slow { client.dice.pick(&HOLDS_MS) } else { 0 });
@@ -167,7 +166,7 @@ async fn work(client: &mut Client, at: Replica<'_>, is_slow: bool) -> Result<(),
 async fn acknowledge(
     client: &mut Client,
     at: Replica<'_>,
-    verdicts: &BTreeMap<i64, i8>,
+    verdicts: &SortedMap<i64, i8>,
 ) -> Result<(), Failure> {
     let partition_index = PartitionIndex(at.partition);
     let batches = verdicts.iter().map(|(offset, verdict)| AcknowledgementBatch {

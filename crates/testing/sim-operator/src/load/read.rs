@@ -1,10 +1,8 @@
 //! Reads a partition as a `read_committed` consumer does, from any replica.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use chronik_admin::Address;
 use chronik_records::batch::{Batch, BatchIter, ControlType, Records, decompress};
-use chronik_types::{NodeId, Offset, PartitionIndex};
+use chronik_types::{NodeId, Offset, PartitionIndex, SortedMap, SortedSet};
 use chronik_wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use chronik_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use chronik_wire::messages::{FetchRequest, ListOffsetsRequest};
@@ -38,7 +36,7 @@ pub struct Found {
     pub timestamp_ms: i64,
     pub key: Vec<u8>,
     pub value: Option<Vec<u8>>,
-    pub headers: BTreeMap<String, String>,
+    pub headers: SortedMap<String, String>,
 }
 
 impl Found {
@@ -95,8 +93,8 @@ impl Wire {
         let answer = only(only(self.call(at.address, 13, request).await?.responses)?.partitions)?;
         check("Fetch", answer.error_code)?;
         let aborted = answer.aborted_transactions.iter().flatten();
-        let mut aborted: BTreeSet<_> = aborted.map(|one| (one.first_offset, one.producer_id)).collect();
-        let mut aborting = BTreeSet::new();
+        let mut aborted: SortedSet<_> = aborted.map(|one| (one.first_offset, one.producer_id)).collect();
+        let mut aborting = SortedSet::new();
         let mut found = Vec::new();
         let mut next = from;
         for batch in BatchIter::new(answer.records.as_deref().unwrap_or_default()).map_while(Result::ok) {

@@ -66,7 +66,7 @@ pub(super) fn push(
         acknowledged_ms: None,
         appended_ms: None,
         is_withdrawn: false,
-        arrivals: std::collections::BTreeMap::new(),
+        arrivals: chronik_types::SortedMap::new(),
     });
 }
 

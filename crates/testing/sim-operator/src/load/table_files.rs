@@ -2,7 +2,6 @@
 //!
 //! It shares the decoders of the file formats with the brokers, and nothing that decides which rows count.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -17,6 +16,7 @@ use chronik_table::removals::Removals;
 use chronik_table::rows::Rows;
 use chronik_table::table::Table;
 use chronik_table::{names, upsert};
+use chronik_types::{SortedMap, SortedSet};
 
 /// A table at one commit.
 #[derive(Clone)]
@@ -24,7 +24,7 @@ pub(crate) struct View {
     pub(crate) version: u64,
     pub(crate) next_offsets: Vec<i64>,
     /// The partitions that an upsert table reads again, each with the offset at which that ends.
-    pub(crate) replays: BTreeMap<i32, (i64, serde_json::Value)>,
+    pub(crate) replays: SortedMap<i32, (i64, serde_json::Value)>,
     /// Whether it warns that it may lack the rows which lost records had replaced.
     pub(crate) warns_of_loss: bool,
     /// Whether it warns that it may lack more than its gaps say.
@@ -34,7 +34,7 @@ pub(crate) struct View {
     pub(crate) bad_records: u64,
     pub(crate) rows: Vec<Arc<Row>>,
     /// The keys of the objects in its folder that it does not name, of this version or an earlier one.
-    pub(crate) orphans: BTreeSet<String>,
+    pub(crate) orphans: SortedSet<String>,
 }
 
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -59,10 +59,10 @@ pub(crate) struct Gap {
 /// The store, and what was decoded of its files, by URL. Files never change.
 pub(super) struct Files {
     store: Arc<dyn Store>,
-    lists: BTreeMap<String, Vec<Listed>>,
-    manifests: BTreeMap<String, Arc<Manifest>>,
-    data: BTreeMap<String, Vec<Arc<Row>>>,
-    deletes: BTreeMap<String, Vec<(Vec<u8>, i64)>>,
+    lists: SortedMap<String, Vec<Listed>>,
+    manifests: SortedMap<String, Arc<Manifest>>,
+    data: SortedMap<String, Vec<Arc<Row>>>,
+    deletes: SortedMap<String, Vec<(Vec<u8>, i64)>>,
 }
 
 /// Returns what follows the bucket in a URL.
@@ -86,15 +86,15 @@ impl Files {
     pub(super) fn new(store: Arc<dyn Store>) -> Files {
         Files {
             store,
-            lists: BTreeMap::new(),
-            manifests: BTreeMap::new(),
-            data: BTreeMap::new(),
-            deletes: BTreeMap::new(),
+            lists: SortedMap::new(),
+            manifests: SortedMap::new(),
+            data: SortedMap::new(),
+            deletes: SortedMap::new(),
         }
     }
 
     /// Returns the keys of the objects in a table's folder.
-    pub(super) async fn list(&self, location: &str) -> BTreeSet<String> {
+    pub(super) async fn list(&self, location: &str) -> SortedSet<String> {
         let objects = self.store.list(key_of(location)).await.expect("this store has no faults");
         objects.into_iter().map(|object| object.key).collect()
     }
@@ -107,7 +107,7 @@ impl Files {
         &mut self,
         url: &str,
         mode: TableMode,
-        objects: &BTreeSet<String>,
+        objects: &SortedSet<String>,
     ) -> Result<View> {
         let mut metadata = Metadata::parse(&self.get(url).await?)?;
         let mut archived = Vec::new();
@@ -117,7 +117,7 @@ impl Files {
         metadata.add_archived(archived);
         let table = Table::new(metadata, mode)?;
         let metadata = &table.metadata;
-        let mut named: BTreeSet<String> = metadata.former_files().chain([url]).map(String::from).collect();
+        let mut named: SortedSet<String> = metadata.former_files().chain([url]).map(String::from).collect();
         named.extend(Removals::of(&metadata.properties)?.erasure.map(|erasure| erasure.offsets));
         let mut current = Vec::new();
         for snapshot in &metadata.snapshots {
@@ -132,7 +132,7 @@ impl Files {
             }
         }
         ensure!(metadata.current() == metadata.snapshots.last(), "its last snapshot is not the current one");
-        let named: BTreeSet<&str> = named.iter().map(|url| key_of(url)).collect();
+        let named: SortedSet<&str> = named.iter().map(|url| key_of(url)).collect();
         if let Some(key) = named.iter().find(|key| !objects.contains(**key)) {
             bail!("{key} does not exist");
         }
@@ -180,7 +180,7 @@ impl Files {
             let later = entries()
                 .filter(|it| it.sequence >= data.sequence && it.file.partition == data.file.partition);
             let deletes = later.filter_map(|entry| self.deletes.get(&entry.file.path)).flatten();
-            let deleted: BTreeSet<i64> =
+            let deleted: SortedSet<i64> =
                 deletes.filter(|(of, _)| of == data.file.path.as_bytes()).map(|(_, at)| *at).collect();
             let live = (0..).zip(&self.data[&data.file.path]).filter(|(at, _)| !deleted.contains(at));
             rows.extend(live.map(|(_, row)| Arc::clone(row)));

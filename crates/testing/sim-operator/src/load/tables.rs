@@ -1,7 +1,6 @@
 //! The reader of all tables. It follows the committed records of `__tables`, also during faults, and reads each table
 //! that it finds there straight from the store. The next check judges what it has seen.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +8,7 @@ use chronik_admin::Address;
 use chronik_config::TableMode;
 use chronik_records::batch::BatchIter;
 use chronik_runtime::store::Store;
-use chronik_types::{Offset, PartitionIndex, TopicId};
+use chronik_types::{Offset, PartitionIndex, SortedMap, SortedSet, TopicId};
 use chronik_wire::messages::FetchRequest;
 use chronik_wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use serde_json::Value;
@@ -31,7 +30,7 @@ pub(crate) struct Seen {
     /// Whether it is to forget the catalog, and read it from its start.
     pub(crate) starts_over: bool,
     /// By their ids.
-    pub(crate) tables: BTreeMap<String, History>,
+    pub(crate) tables: SortedMap<String, History>,
 }
 
 /// What was seen of one table.
@@ -46,7 +45,7 @@ pub(crate) struct History {
     /// Whether the last attempt was one of them.
     pub(crate) is_damaged: bool,
     /// The keys of the objects in its folder.
-    pub(crate) objects: BTreeSet<String>,
+    pub(crate) objects: SortedSet<String>,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -89,7 +88,7 @@ pub(crate) struct Reader {
     files: Option<Files>,
     catalog: TopicId,
     /// By partition of the catalog.
-    next: BTreeMap<i32, i64>,
+    next: SortedMap<i32, i64>,
 }
 
 impl Entry {
@@ -138,7 +137,7 @@ impl Seen {
 impl Reader {
     /// Without `store` it only follows the catalog.
     pub(crate) fn new(wire: Wire, ledger: Shared, store: Option<Arc<dyn Store>>) -> Reader {
-        Reader { wire, ledger, files: store.map(Files::new), catalog: TopicId::ZERO, next: BTreeMap::new() }
+        Reader { wire, ledger, files: store.map(Files::new), catalog: TopicId::ZERO, next: SortedMap::new() }
     }
 
     pub(crate) async fn run(mut self) {

@@ -1,6 +1,5 @@
 //! One client's connections, and what it knows of leaders and coordinators.
 
-use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +9,7 @@ use chronik_admin::Address;
 use chronik_client::peers::Connector;
 use chronik_runtime::env::{Env, Link};
 use chronik_runtime::wait::unless;
-use chronik_types::{ErrorCode, Name, NodeId, TopicId};
+use chronik_types::{ErrorCode, Name, NodeId, SortedMap, TopicId};
 use chronik_wire::client::{decode_response, encode_request};
 use chronik_wire::messages::metadata_request::MetadataRequestTopic;
 use chronik_wire::messages::{FindCoordinatorRequest, MetadataRequest, RequestMessage};
@@ -29,7 +28,7 @@ pub struct Route {
     pub id: TopicId,
     /// The in-sync replicas of each partition, the leader first.
     pub partitions: Vec<Vec<Address>>,
-    pub brokers: BTreeMap<NodeId, Address>,
+    pub brokers: SortedMap<NodeId, Address>,
 }
 
 impl Route {
@@ -46,7 +45,7 @@ pub struct Wire {
     pub(crate) timeout: Duration,
     connector: Arc<dyn Connector>,
     servers: Vec<Address>,
-    links: BTreeMap<String, Box<dyn Link>>,
+    links: SortedMap<String, Box<dyn Link>>,
     route: Option<Route>,
     coordinator: Option<Address>,
 }
@@ -74,7 +73,7 @@ impl Wire {
             timeout: TIMEOUT,
             connector: terminal.connector(),
             servers: terminal.servers.clone(),
-            links: BTreeMap::new(),
+            links: SortedMap::new(),
             route: None,
             coordinator: None,
         }

@@ -1,11 +1,11 @@
 //! A standby has every topic of its source, and in each the same records at the same offsets. The operator helps it
 //! only with the remedies that `mirror describe` names. A failback removes no record without setting it aside.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use chronik_records::batch::BatchIter;
+use chronik_types::{SortedMap, SortedSet};
 use serde_json::Value;
 
 use super::{Mirror, Standby, text};
@@ -151,7 +151,7 @@ impl Operator {
 
     /// Runs the command `start` as a failback.
     pub(super) fn fail_back(&mut self, copy: &mut Operator, mirror: &mut Mirror, start: &str) -> Result<()> {
-        let mut before = BTreeMap::new();
+        let mut before = SortedMap::new();
         for topic in copy.own_topics()? {
             if copy.topic_id(&topic) == self.topic_id(&topic) {
                 before.insert(topic.clone(), copy.read(&topic)?.1);
@@ -184,7 +184,7 @@ impl Operator {
         let files = copy.site.set_aside();
         let batches = files.iter().flat_map(|file| BatchIter::new(file).map_while(Result::ok));
         let records = batches.filter(|batch| !batch.header().is_control()).flat_map(records_of);
-        let aside: BTreeSet<usize> = records.filter_map(|record| record.serial()).collect();
+        let aside: SortedSet<usize> = records.filter_map(|record| record.serial()).collect();
         for (topic, before) in before {
             let (id, after) = copy.read(&topic)?;
             // Otherwise the operator was told to copy it anew.
@@ -204,7 +204,7 @@ impl Operator {
         Ok(())
     }
 
-    fn check_history(&self, topic: &str, before: &Log, after: &Log, aside: &BTreeSet<usize>) -> Result<()> {
+    fn check_history(&self, topic: &str, before: &Log, after: &Log, aside: &SortedSet<usize>) -> Result<()> {
         let ledger = self.ledger.lock();
         for (serial, record) in before.records.iter().filter_map(|record| Some((record.serial()?, record))) {
             let sent = &ledger.records[serial];

@@ -1,7 +1,6 @@
 //! The applications move to a standby. A cut-over loses nothing, and a failover only what was not yet copied. After
 //! either, topics and queues behave as they did.
 
-use std::collections::BTreeMap;
 use std::mem::swap;
 use std::time::Duration;
 
@@ -10,6 +9,7 @@ use chronik_admin::Owner;
 use chronik_admin::group::share;
 use chronik_config::TableMode;
 use chronik_runtime::tasks::Tasks;
+use chronik_types::SortedMap;
 
 use super::{Mirror, is_mirrored, text};
 use crate::excuses::{Excuse, TABLES};
@@ -28,7 +28,7 @@ pub(super) const PROMISED: [&str; 4] =
 const OF_SITE: [&str; 4] = [TableMode::KEY, TIERING, "local.retention.", "internal.segment.bytes"];
 
 /// The offset below which a queue has finished all records, by group and partition.
-type Finished = BTreeMap<(String, i32), i64>;
+type Finished = SortedMap<(String, i32), i64>;
 
 impl Operator {
     /// Makes a standby the home: by a cut-over, or by a failover after the sites were cut off for the time `apart`.

@@ -9,7 +9,6 @@ mod plan;
 mod platform;
 mod program;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::Write;
 use std::path::PathBuf;
@@ -21,7 +20,7 @@ use chronik_client::Address;
 use chronik_config::NoOverrides;
 use chronik_net::url::{self, Query};
 use chronik_sim_operator::{Layout, PASSWORD, Program, Site, User};
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedMap, SortedSet};
 
 use self::nodes::{FAULTS, Nodes, Store};
 use self::plan::{AUTHORITY, Plan};
@@ -49,7 +48,7 @@ pub(crate) struct Processes {
     plan: Plan,
     nodes: Nodes,
     /// The command of each library's program.
-    libraries: BTreeMap<String, String>,
+    libraries: SortedMap<String, String>,
     programs: Vec<Arc<Pipes>>,
 }
 
@@ -92,11 +91,11 @@ impl Site for Processes {
         self.plan.servers(user)
     }
 
-    fn variables(&self) -> BTreeMap<String, String> {
+    fn variables(&self) -> SortedMap<String, String> {
         self.plan.variables()
     }
 
-    fn start(&mut self, node: NodeId, extra: &BTreeMap<String, String>) -> Result<(), String> {
+    fn start(&mut self, node: NodeId, extra: &SortedMap<String, String>) -> Result<(), String> {
         self.plan.write_file(node, extra).map_err(|error| format!("{error:#}"))?;
         self.nodes.start(node);
         Ok(())
@@ -144,11 +143,11 @@ impl Site for Processes {
             .collect()
     }
 
-    fn file_names(&self) -> BTreeSet<String> {
+    fn file_names(&self) -> SortedSet<String> {
         let mut dirs: Vec<PathBuf> =
             self.plan.ids().into_iter().flat_map(|node| self.plan.dirs(node)).collect();
         dirs.push(self.plan.root.join("store"));
-        let mut names = BTreeSet::new();
+        let mut names = SortedSet::new();
         while let Some(dir) = dirs.pop() {
             for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
                 names.insert(entry.file_name().to_string_lossy().into_owned());

@@ -3,7 +3,6 @@
 //! A supervisor thread ends each fault after its time, even while the operator waits for a command. It also reads the
 //! logs, and restarts a node that has ended by itself.
 
-use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
 use std::path::PathBuf;
@@ -13,7 +12,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use chronik_admin::platform::{elapsed, random};
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedMap};
 use parking_lot::Mutex;
 use rustix::process::{Pid, Resource, Signal, getrlimit, kill_process};
 
@@ -63,9 +62,9 @@ struct Node {
 struct State {
     binary: PathBuf,
     store: Store,
-    nodes: BTreeMap<NodeId, Node>,
+    nodes: SortedMap<NodeId, Node>,
     /// When each repair is due.
-    repairs: BTreeMap<Repair, Duration>,
+    repairs: SortedMap<Repair, Duration>,
     ends: Vec<(NodeId, String)>,
 }
 
@@ -73,7 +72,7 @@ pub(super) struct Nodes(Arc<Mutex<State>>);
 
 impl Nodes {
     pub(super) fn new(plan: &Plan, store: Store) -> Result<Nodes> {
-        let mut nodes = BTreeMap::new();
+        let mut nodes = SortedMap::new();
         for id in plan.ids() {
             let path = plan.root.join(format!("node-{id}.log"));
             let log = child::log(&path)?;
@@ -86,7 +85,7 @@ impl Nodes {
             );
         }
         let state =
-            State { binary: plan.binary.clone(), store, nodes, repairs: BTreeMap::new(), ends: Vec::new() };
+            State { binary: plan.binary.clone(), store, nodes, repairs: SortedMap::new(), ends: Vec::new() };
         let state = Arc::new(Mutex::new(state));
         let supervised = Arc::downgrade(&state);
         std::thread::Builder::new().name("supervisor".to_owned()).spawn(move || {

@@ -1,6 +1,5 @@
 //! The ports, directories and files of the nodes.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::net::TcpListener;
 use std::ops::Range;
@@ -11,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use chronik_admin::text::joined;
 use chronik_client::Address;
 use chronik_sim_operator::{LOG_DIRS, Layout, PASSWORD, Roles, User};
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedMap};
 
 const HOST: &str = "127.0.0.1";
 /// The nodes' key and certificate, and who has signed it.
@@ -38,7 +37,7 @@ pub(super) struct Plan {
     pub(super) binary: PathBuf,
     pub(super) root: PathBuf,
     layout: Layout,
-    ports: BTreeMap<NodeId, Ports>,
+    ports: SortedMap<NodeId, Ports>,
     store: String,
     cluster_id: String,
     _reservation: TcpListener,
@@ -53,7 +52,7 @@ impl Plan {
         let mut free = (first + 1..first + BLOCK).filter(|port| bind(*port).is_some());
         let mut next =
             || free.next().map(|port| Address { host: HOST.to_owned(), port }).context("no port is free");
-        let mut ports = BTreeMap::new();
+        let mut ports = SortedMap::new();
         for node in layout.nodes.keys() {
             let own = Ports {
                 plain: next()?,
@@ -79,7 +78,7 @@ impl Plan {
         for (node, roles) in
             self.layout.nodes.iter().filter(|(_, it)| self.layout.is_dynamic && it.is_controller)
         {
-            self.write_file(*node, &BTreeMap::new())?;
+            self.write_file(*node, &SortedMap::new())?;
             let voters = if roles.votes { &initial } else { "--no-initial-controllers" };
             self.run(&["format", "--config", &self.file(*node).to_string_lossy(), voters])?;
         }
@@ -90,7 +89,7 @@ impl Plan {
     ///
     /// # Errors
     /// `chronik config check` refuses those.
-    pub(super) fn write_file(&self, node: NodeId, extra: &BTreeMap<String, String>) -> Result<()> {
+    pub(super) fn write_file(&self, node: NodeId, extra: &SortedMap<String, String>) -> Result<()> {
         let mut settings = self.settings(node);
         settings.extend(extra.clone());
         let file = self.file(node);
@@ -134,9 +133,9 @@ impl Plan {
     }
 
     /// See [`chronik_sim_operator::Site::variables`].
-    pub(super) fn variables(&self) -> BTreeMap<String, String> {
+    pub(super) fn variables(&self) -> SortedMap<String, String> {
         let common = [("$STORE", &*self.store), ("$LISTENER", "sasl_ssl"), ("$PROTOCOLS", PROTOCOLS)];
-        let mut variables = BTreeMap::from(common.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        let mut variables = SortedMap::from(common.map(|(name, value)| (name.to_owned(), value.to_owned())));
         for (node, ports) in &self.ports {
             let dirs = (1..).zip(self.dirs(*node));
             variables.extend(
@@ -164,7 +163,7 @@ impl Plan {
         joined(of_broker.into_iter().chain(is_controller.then(|| format!("CONTROLLER://{controller}"))), ",")
     }
 
-    fn settings(&self, node: NodeId) -> BTreeMap<String, String> {
+    fn settings(&self, node: NodeId) -> SortedMap<String, String> {
         let Roles { is_broker, is_controller, .. } = self.layout.nodes[&node];
         let roles = is_broker.then_some("broker").into_iter().chain(is_controller.then_some("controller"));
         let users =

@@ -1,6 +1,5 @@
 //! What one user's commands and clients run on: the system, with that user's login.
 
-use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
 
@@ -16,12 +15,13 @@ use chronik_net::url::Body;
 use chronik_runtime::env::Env;
 use chronik_runtime::store::Store;
 use chronik_sim_operator::{PASSWORD, User};
+use chronik_types::SortedMap;
 
 use super::plan::{AUTHORITY, PLAIN};
 
 pub(super) struct Login {
     user: User,
-    properties: BTreeMap<String, String>,
+    properties: SortedMap<String, String>,
     /// `None` for the listener without a login.
     security: Option<Security>,
 }
@@ -36,7 +36,7 @@ impl Login {
             ("ssl.truststore.type", "PEM"),
             ("ssl.truststore.location", AUTHORITY),
         ];
-        let properties = BTreeMap::from(properties.map(|(key, value)| (key.to_owned(), value.to_owned())));
+        let properties = SortedMap::from(properties.map(|(key, value)| (key.to_owned(), value.to_owned())));
         let security = (user != User::Admin).then(|| Security::of(&properties)).transpose()?;
         Ok(Login { user, properties, security })
     }

@@ -1,9 +1,7 @@
 //! Administrators: they create and delete topics, add partitions and change configurations, each request at
 //! any broker that accepts it.
 
-use std::collections::BTreeSet;
-
-use chronik_types::{ErrorCode, TopicId};
+use chronik_types::{ErrorCode, SortedSet, TopicId};
 use chronik_wire::messages::create_partitions_request::CreatePartitionsTopic;
 use chronik_wire::messages::create_topics_request::CreatableTopic;
 use chronik_wire::messages::delete_topics_request::DeleteTopicState;
@@ -30,7 +28,7 @@ struct Own {
     name: String,
     partitions: i32,
     /// Config values that were sent but not acknowledged, and so may still be applied.
-    unknown: BTreeSet<String>,
+    unknown: SortedSet<String>,
     deletion_asked: bool,
 }
 
@@ -108,7 +106,7 @@ impl Admin {
                         id,
                         name,
                         partitions,
-                        unknown: BTreeSet::new(),
+                        unknown: SortedSet::new(),
                         deletion_asked: false,
                     });
                 }

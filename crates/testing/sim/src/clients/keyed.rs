@@ -1,11 +1,10 @@
 //! A client that writes keys and tombstones to partition 0 and deletes records from its start. It keeps a model of the
 //! contents that every replica must converge to, however it was compacted.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
-use chronik_types::{ErrorCode, Millis, Offset};
+use chronik_types::{ErrorCode, Millis, Offset, SortedMap};
 use chronik_wire::messages::DeleteRecordsRequest;
 use chronik_wire::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 
@@ -18,7 +17,7 @@ const KEYS: u64 = 40;
 const VALUE: [u8; 100] = [7; 100];
 
 /// The offset of the last record of each key that has a value.
-pub type Table = BTreeMap<u8, i64>;
+pub type Table = SortedMap<u8, i64>;
 
 /// The expected contents of the partition. Clones share them.
 #[derive(Clone, Default)]

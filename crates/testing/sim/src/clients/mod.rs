@@ -19,13 +19,12 @@ pub mod topics;
 pub mod transactions;
 pub mod voters;
 
-use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use chronik_types::Name;
+use chronik_types::{Name, SortedMap};
 
 use self::produce::Style;
 use crate::client::{Address, Lost, Session};
@@ -56,7 +55,7 @@ pub struct Clients {
     /// How the records of idempotent producers vary. Without a style they have no key, and all have one timestamp.
     pub style: Option<Style>,
     stop: Arc<AtomicBool>,
-    busy: Arc<Mutex<BTreeMap<usize, &'static str>>>,
+    busy: Arc<Mutex<SortedMap<usize, &'static str>>>,
     number: usize,
 }
 
@@ -132,7 +131,7 @@ impl Clients {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<usize, &'static str>> {
+    fn lock(&self) -> MutexGuard<'_, SortedMap<usize, &'static str>> {
         self.busy.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -6,8 +6,9 @@
 //!
 //! A request whose response was lost has an unknown outcome: its records appear once or not at all.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use chronik_types::SortedMap;
 
 /// A partition of the workload's topic.
 pub type Partition = i32;
@@ -37,8 +38,8 @@ pub struct Oracle {
 
 #[derive(Default)]
 struct Known {
-    acked: BTreeMap<Partition, BTreeMap<i64, RecordId>>,
-    seen: BTreeMap<Partition, BTreeMap<i64, RecordId>>,
+    acked: SortedMap<Partition, SortedMap<i64, RecordId>>,
+    seen: SortedMap<Partition, SortedMap<i64, RecordId>>,
     violations: Vec<String>,
 }
 
@@ -80,11 +81,11 @@ impl Oracle {
 
     /// How many records were acknowledged.
     pub fn acked_count(&self) -> usize {
-        self.lock().acked.values().map(BTreeMap::len).sum()
+        self.lock().acked.values().map(SortedMap::len).sum()
     }
 
     /// How many records of each partition were acknowledged.
-    pub fn acked_by_partition(&self) -> BTreeMap<Partition, usize> {
+    pub fn acked_by_partition(&self) -> SortedMap<Partition, usize> {
         self.lock().acked.iter().map(|(partition, acked)| (*partition, acked.len())).collect()
     }
 
@@ -98,7 +99,7 @@ impl Oracle {
 
     /// As [`Oracle::judge`], for a partition that also holds transactions, which `log` leaves out.
     pub fn judge_among_others(&self, partition: Partition, log: &[(i64, RecordId)]) {
-        let content: BTreeMap<i64, RecordId> = log.iter().copied().collect();
+        let content: SortedMap<i64, RecordId> = log.iter().copied().collect();
         let mut known = self.lock();
         let mut found = Vec::new();
         for (what, expected) in [("acknowledged", &known.acked), ("seen", &known.seen)] {
@@ -109,7 +110,7 @@ impl Oracle {
                 }
             }
         }
-        let mut next: BTreeMap<u64, u64> = BTreeMap::new();
+        let mut next: SortedMap<u64, u64> = SortedMap::new();
         for (offset, id) in log {
             let expected = next.entry(id.producer).or_insert(0);
             if id.number != *expected {

@@ -7,12 +7,11 @@
 //! - A topic has at least the partitions that were acknowledged, and never a number that was not requested.
 //! - A configuration has the last acknowledged value, or one whose request has an unknown outcome.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use chronik_metadata::records::Record;
-use chronik_types::{Offset, TopicId};
+use chronik_types::{Offset, SortedMap, SortedSet, TopicId};
 
 use crate::invariants::{Committed, CommittedChange};
 
@@ -25,10 +24,10 @@ pub struct Topics {
 #[derive(Default)]
 struct Known {
     /// The partition count of each creation request, by topic name.
-    asked: BTreeMap<String, Vec<i32>>,
-    created: BTreeMap<TopicId, Created>,
-    deletion_asked: BTreeSet<TopicId>,
-    deleted: BTreeMap<TopicId, Duration>,
+    asked: SortedMap<String, Vec<i32>>,
+    created: SortedMap<TopicId, Created>,
+    deletion_asked: SortedSet<TopicId>,
+    deleted: SortedMap<TopicId, Duration>,
     violations: Vec<String>,
 }
 
@@ -41,7 +40,7 @@ struct Created {
     grown_to: Vec<i32>,
     grown: i32,
     /// Values that the configuration may have.
-    values: BTreeSet<Option<String>>,
+    values: SortedSet<Option<String>>,
 }
 
 /// A topic's state after replaying the metadata log.
@@ -73,7 +72,7 @@ impl Topics {
     /// Records that a creation was acknowledged at time `at`.
     pub fn created(&self, at: Duration, id: TopicId, name: &str, partitions: i32) {
         let name = name.to_owned();
-        let values = BTreeSet::from([None]);
+        let values = SortedSet::from([None]);
         let created = Created { name, partitions, at, grown_to: Vec::new(), grown: partitions, values };
         let mut known = self.lock();
         if let Some(other) = known.created.insert(id, created) {
@@ -114,7 +113,7 @@ impl Topics {
 
     /// Records an acknowledged config value. It replaces earlier ones, but values in `unknown` may still be applied
     /// later.
-    pub fn has_value(&self, id: TopicId, value: &str, unknown: &BTreeSet<String>) {
+    pub fn has_value(&self, id: TopicId, value: &str, unknown: &SortedSet<String>) {
         if let Some(topic) = self.lock().created.get_mut(&id) {
             topic.values = unknown.iter().cloned().map(Some).collect();
             topic.values.insert(Some(value.to_owned()));
@@ -155,9 +154,9 @@ impl Topics {
 /// The topics obtained by replaying the metadata log.
 #[derive(Default)]
 struct Replay {
-    topics: BTreeMap<TopicId, Logged>,
-    live: BTreeMap<String, TopicId>,
-    creations: BTreeMap<String, usize>,
+    topics: SortedMap<TopicId, Logged>,
+    live: SortedMap<String, TopicId>,
+    creations: SortedMap<String, usize>,
     violations: Vec<String>,
 }
 

@@ -7,7 +7,6 @@
 mod broker;
 mod requests;
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -16,7 +15,7 @@ use anyhow::{Context, Result, bail, ensure};
 use chronik_broker::Node;
 use chronik_metadata::cluster::ClusterState;
 use chronik_raft::Role;
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedMap};
 use uuid::Uuid;
 
 use crate::client::Address;
@@ -67,7 +66,7 @@ struct Run<'a> {
     route: Arc<Route>,
     controller: Arc<Node>,
     life: Life,
-    running: BTreeMap<NodeId, (Arc<Broker>, Life)>,
+    running: SortedMap<NodeId, (Arc<Broker>, Life)>,
     clock: &'a dyn Fn() -> Duration,
     processor: Duration,
     report: &'a mut dyn FnMut(Cost),
@@ -97,7 +96,7 @@ pub fn measure(size: Size, clock: &dyn Fn() -> Duration, report: &mut dyn FnMut(
         response_bytes: AtomicU64::new(0),
         failure: OnceLock::new(),
     });
-    Run { route, controller, life, running: BTreeMap::new(), clock, processor: Duration::ZERO, report }
+    Run { route, controller, life, running: SortedMap::new(), clock, processor: Duration::ZERO, report }
         .phases(size)
 }
 

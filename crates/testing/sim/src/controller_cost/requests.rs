@@ -1,11 +1,10 @@
 //! The requests that change many partitions: an operator's, and those of leaders whose follower has caught up.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
 use chronik_metadata::cluster::ClusterState;
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedMap};
 use chronik_wire::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
 use chronik_wire::messages::create_topics_request::CreatableTopic;
 use chronik_wire::messages::elect_leaders_request::TopicPartitions;
@@ -48,7 +47,7 @@ pub(super) fn create_topics(route: &Arc<Route>, count: usize) {
 /// Has every leader add `follower` to the ISRs that lack it.
 pub(super) fn expand_isrs(route: &Arc<Route>, state: &ClusterState, follower: NodeId) -> Result<()> {
     let epoch_of = |id: NodeId| state.broker(id).map(|broker| broker.epoch).context("an unknown broker");
-    let mut by_leader: BTreeMap<NodeId, Vec<_>> = BTreeMap::new();
+    let mut by_leader: SortedMap<NodeId, Vec<_>> = SortedMap::new();
     for (topic, index, partition) in
         state.partitions_of(follower).filter(|(_, _, it)| !it.isr.contains(&follower))
     {

@@ -8,7 +8,6 @@
 //!
 //! A setting that is not in the log may have the value of any node's file.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -16,7 +15,7 @@ use chronik_config::{Scope, find, matches_pattern};
 use chronik_metadata::cluster::{ClusterState, ConfigResource, Partition, PartitionKey};
 use chronik_metadata::records::{Change, PartitionChangeRecord, Record};
 use chronik_sim_operator::Balanced;
-use chronik_types::{Millis, NodeId};
+use chronik_types::{Millis, NodeId, SortedMap, SortedSet};
 
 use super::Violation;
 
@@ -42,11 +41,11 @@ pub struct Balancing {
     pub state: ClusterState,
     pub counts: Balanced,
     /// The files that nodes were started with.
-    pub files: BTreeSet<BTreeMap<String, String>>,
+    pub files: SortedSet<SortedMap<String, String>>,
     /// Whether each broker is active, and since when.
-    brokers: BTreeMap<NodeId, (bool, Moment)>,
+    brokers: SortedMap<NodeId, (bool, Moment)>,
     /// The partitions whose reassignments are automatic.
-    own: BTreeSet<PartitionKey>,
+    own: SortedSet<PartitionKey>,
 }
 
 impl Balancing {
@@ -63,7 +62,7 @@ impl Balancing {
         self.state.apply(change);
         if change.partition().is_none() {
             let ids = self.brokers.keys().copied().chain(self.state.brokers().map(|broker| broker.id));
-            for id in ids.collect::<BTreeSet<_>>() {
+            for id in ids.collect::<SortedSet<_>>() {
                 let is_active =
                     self.state.broker(id).is_some_and(|it| !it.fenced && !it.in_controlled_shutdown);
                 if self.brokers.get(&id).is_none_or(|(was, _)| *was != is_active) {
@@ -127,7 +126,7 @@ impl Balancing {
         if !(ends && self.own.remove(&key) && added.iter().all(|id| after.isr.contains(id))) {
             return Ok(());
         }
-        let [old, new] = [before, after].map(|it| it.isr.iter().copied().collect::<BTreeSet<_>>());
+        let [old, new] = [before, after].map(|it| it.isr.iter().copied().collect::<SortedSet<_>>());
         ensure!(new.len() >= old.len(), "fewer replicas of {before:?} are in sync");
         ensure!(self.racks(&new) >= self.racks(&old), "the in-sync replicas of {before:?} lose a rack");
         let is_healed = before.rare.removing_replicas.iter().any(|id| !self.brokers[id].0);
@@ -140,8 +139,8 @@ impl Balancing {
             |key| self.values(key).iter().filter_map(|it| it.parse::<i64>().ok()).min().unwrap_or(0);
         let delay_ms = least_ms("chronik.balance.heal.delay.ms");
         let calm_ms = least_ms("chronik.balance.window.ms").min(delay_ms);
-        let mut up = BTreeSet::new();
-        let mut down = BTreeSet::new();
+        let mut up = SortedSet::new();
+        let mut down = SortedSet::new();
         for (&id, &(is_active, since)) in &self.brokers {
             let ms = now.ms_since(since);
             if is_active {
@@ -153,7 +152,10 @@ impl Balancing {
             }
         }
         ensure!(down.len() <= 1 || 3 * down.len() <= up.len(), "the brokers {down:?} are down");
-        ensure!(self.racks(&up) == self.racks(&(&up | &down)), "a whole rack is down with {down:?}");
+        ensure!(
+            self.racks(&up) == self.racks(&up.union(&down).copied().collect()),
+            "a whole rack is down with {down:?}"
+        );
         Ok(())
     }
 
@@ -176,8 +178,8 @@ impl Balancing {
             })
     }
 
-    fn racks(&self, brokers: &BTreeSet<NodeId>) -> usize {
-        brokers.iter().filter_map(|id| self.state.broker(*id)?.rack.clone()).collect::<BTreeSet<_>>().len()
+    fn racks(&self, brokers: &SortedSet<NodeId>) -> usize {
+        brokers.iter().filter_map(|id| self.state.broker(*id)?.rack.clone()).collect::<SortedSet<_>>().len()
     }
 
     /// Returns the values that a setting may have on the controller.
@@ -190,6 +192,6 @@ impl Balancing {
     }
 }
 
-fn without(partition: &Partition, some: &[NodeId]) -> BTreeSet<NodeId> {
+fn without(partition: &Partition, some: &[NodeId]) -> SortedSet<NodeId> {
     partition.replicas.iter().copied().filter(|id| !some.contains(id)).collect()
 }

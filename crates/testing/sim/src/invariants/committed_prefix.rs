@@ -3,20 +3,19 @@
 //!
 //! The first node to see a batch committed provides the reference copy.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronik_metadata::records::{Change, Record};
 use chronik_quorum::MetadataBatch;
 use chronik_records::batch::{BatchIter, Records};
-use chronik_types::{LeaderEpoch, Millis, NodeId, Offset};
+use chronik_types::{LeaderEpoch, Millis, NodeId, Offset, SortedMap};
 
 use super::Violation;
 
 /// The committed metadata log of the cluster.
 #[derive(Default)]
 pub struct Committed {
-    batches: BTreeMap<Offset, (Duration, MetadataBatch)>,
+    batches: SortedMap<Offset, (Duration, MetadataBatch)>,
     end: Offset,
 }
 

@@ -1,20 +1,19 @@
 //! Epochs never go back: a replica's quorum epoch, not even through a crash (Raft paper 5.1); a partition's leader
 //! epoch and partition epoch, from image to image (KIP-320, KIP-841).
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_metadata::image::MetadataImage;
 use chronik_raft::{Inspection, ReplicaKey};
-use chronik_types::{LeaderEpoch, PartitionEpoch, PartitionIndex, TopicId};
+use chronik_types::{LeaderEpoch, PartitionEpoch, PartitionIndex, SortedMap, TopicId};
 
 use super::Violation;
 
 /// The highest epochs seen.
 #[derive(Default)]
 pub(super) struct Epochs {
-    quorum: BTreeMap<ReplicaKey, LeaderEpoch>,
-    partitions: BTreeMap<(TopicId, PartitionIndex), (LeaderEpoch, PartitionEpoch)>,
+    quorum: SortedMap<ReplicaKey, LeaderEpoch>,
+    partitions: SortedMap<(TopicId, PartitionIndex), (LeaderEpoch, PartitionEpoch)>,
 }
 
 impl Epochs {

@@ -1,11 +1,10 @@
 //! A node's image is a function of the committed log: two images that end at the same offset are equal.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_metadata::image::MetadataImage;
-use chronik_types::{NodeId, Offset};
+use chronik_types::{NodeId, Offset, SortedMap};
 
 use super::Violation;
 
@@ -15,7 +14,7 @@ const KEPT_MAX: usize = 2_000;
 /// The first image seen at each offset.
 #[derive(Default)]
 pub(super) struct Images {
-    first: BTreeMap<Offset, (NodeId, Arc<MetadataImage>)>,
+    first: SortedMap<Offset, (NodeId, Arc<MetadataImage>)>,
 }
 
 impl Images {

@@ -8,12 +8,11 @@
 //! There are two exceptions, in which records are kept instead. The last known leader may wait for the other replicas, so
 //! it counts only when all of their brokers are active. A partition of a recovered quorum waits for its logs to be compared.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronik_config::{Layers, Lookup, NoOverrides, TopicConfig};
 use chronik_metadata::cluster::{ClusterState, ConfigResource, Partition, Topic};
-use chronik_types::{NodeId, PartitionIndex, TopicId};
+use chronik_types::{NodeId, PartitionIndex, SortedMap, TopicId};
 
 use super::Violation;
 
@@ -26,7 +25,7 @@ const MARGIN: Duration = Duration::from_secs(5);
 pub(crate) struct Controller<'a> {
     pub(crate) id: NodeId,
     pub(crate) state: &'a ClusterState,
-    pub(crate) file: &'a BTreeMap<String, String>,
+    pub(crate) file: &'a SortedMap<String, String>,
     pub(crate) session: Duration,
     /// Since when the cluster has been stable.
     pub(crate) stable_since: Duration,
@@ -34,7 +33,7 @@ pub(crate) struct Controller<'a> {
 
 /// The partitions without a leader for which Kafka would elect one, and since when that is so.
 #[derive(Default)]
-pub(crate) struct Leaderless(BTreeMap<(TopicId, PartitionIndex), Duration>);
+pub(crate) struct Leaderless(SortedMap<(TopicId, PartitionIndex), Duration>);
 
 impl Leaderless {
     pub(crate) fn check(&mut self, controller: &Controller<'_>, now: Duration) -> Result<(), Violation> {

@@ -3,10 +3,8 @@
 //!
 //! A batch is identified by its checksum, which covers all but the base offset and the epoch that it is looked up by.
 
-use std::collections::BTreeMap;
-
 use chronik_quorum::MetadataBatch;
-use chronik_types::{LeaderEpoch, NodeId, Offset};
+use chronik_types::{LeaderEpoch, NodeId, Offset, SortedMap};
 
 use super::Violation;
 
@@ -14,7 +12,7 @@ use super::Violation;
 const CHECKSUM: std::ops::Range<usize> = 17..21;
 
 /// Maps a batch's end offset and epoch to its base offset, its checksum and, if known, the previous batch's epoch.
-type Prints = BTreeMap<(Offset, LeaderEpoch), (Offset, Vec<u8>, Option<LeaderEpoch>)>;
+type Prints = SortedMap<(Offset, LeaderEpoch), (Offset, Vec<u8>, Option<LeaderEpoch>)>;
 
 /// Every batch that was seen in a log.
 #[derive(Default)]

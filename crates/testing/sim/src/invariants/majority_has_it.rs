@@ -4,16 +4,14 @@
 //! A node never truncates a committed record, because every candidate it votes for has that record too. So a disk that
 //! was once seen with the record still has it, whether or not its node is up.
 
-use std::collections::BTreeMap;
-
 use chronik_raft::{EpochStart, Inspection, Role};
-use chronik_types::{LeaderEpoch, NodeId, Offset};
+use chronik_types::{LeaderEpoch, NodeId, Offset, SortedMap};
 
 use super::Violation;
 
 /// What each node's disk was last seen to hold.
 #[derive(Default)]
-pub(super) struct Disks(BTreeMap<NodeId, Disk>);
+pub(super) struct Disks(SortedMap<NodeId, Disk>);
 
 struct Disk {
     durable_end: Offset,

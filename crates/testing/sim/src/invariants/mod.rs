@@ -26,7 +26,6 @@ mod space_is_freed;
 pub mod tiered;
 mod votes_are_kept;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,7 +33,7 @@ use chronik_broker::Node;
 use chronik_metadata::image::MetadataImage;
 use chronik_quorum::MetadataBatch;
 use chronik_raft::Inspection as Quorum;
-use chronik_types::{NodeId, Offset};
+use chronik_types::{NodeId, Offset, SortedMap};
 
 pub use balancing_does_no_harm::Balancing;
 use balancing_does_no_harm::Moment;
@@ -77,7 +76,7 @@ pub struct Invariants {
     checks: u64,
     /// The image that is furthest ahead.
     newest: Option<Arc<MetadataImage>>,
-    last: BTreeMap<NodeId, Last>,
+    last: SortedMap<NodeId, Last>,
 }
 
 /// A node's state at its last check since it started.

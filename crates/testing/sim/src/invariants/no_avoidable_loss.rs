@@ -7,20 +7,19 @@
 //! Logs are compared by their leader epochs, since two logs with the same epoch at an offset are equal up to it (KIP-101).
 //! What an election has dropped unavoidably no longer counts as committed.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronik_metadata::cluster::{LOST_DIRECTORY, Partition};
 use chronik_metadata::image::MetadataImage;
 use chronik_replica::view::ReplicaView;
-use chronik_types::{LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId};
+use chronik_types::{LeaderEpoch, NodeId, Offset, PartitionIndex, SortedMap, SortedSet, TopicId};
 
 use super::Violation;
 
 /// The committed records of all partitions, and what their replicas hold.
 #[derive(Default)]
 pub(crate) struct Holdings {
-    partitions: BTreeMap<(TopicId, PartitionIndex), History>,
+    partitions: SortedMap<(TopicId, PartitionIndex), History>,
     /// The image up to which elections have been checked.
     image: Option<Arc<MetadataImage>>,
 }
@@ -29,7 +28,7 @@ pub(crate) struct Holdings {
 struct History {
     /// The committed part of the last leader's log.
     committed: Log,
-    replicas: BTreeMap<NodeId, Replica>,
+    replicas: SortedMap<NodeId, Replica>,
 }
 
 #[derive(Default)]
@@ -116,7 +115,7 @@ impl Holdings {
     pub(crate) fn check(
         &mut self,
         image: &Arc<MetadataImage>,
-        reachable: &BTreeSet<NodeId>,
+        reachable: &SortedSet<NodeId>,
     ) -> Result<(), Violation> {
         let Some(previous) = self.image.replace(Arc::clone(image)) else { return Ok(()) };
         self.partitions.retain(|key, _| image.state.find(*key).is_some());

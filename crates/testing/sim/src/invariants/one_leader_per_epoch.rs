@@ -1,15 +1,13 @@
 //! Election safety (Raft paper 5.2): at most one node leads the quorum in an epoch.
 
-use std::collections::BTreeMap;
-
 use chronik_raft::{Inspection, Role};
-use chronik_types::{LeaderEpoch, NodeId};
+use chronik_types::{LeaderEpoch, NodeId, SortedMap};
 
 use super::Violation;
 
 /// The leader of each epoch.
 #[derive(Default)]
-pub(super) struct Leaders(BTreeMap<LeaderEpoch, NodeId>);
+pub(super) struct Leaders(SortedMap<LeaderEpoch, NodeId>);
 
 impl Leaders {
     /// Checks a node's leadership. Returns whether it is the first leader seen in its epoch.

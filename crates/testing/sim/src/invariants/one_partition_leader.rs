@@ -1,16 +1,15 @@
 //! A partition has one leader in each of its leader epochs (KIP-101): a change of the leader is a change of the epoch.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_metadata::image::MetadataImage;
-use chronik_types::{LeaderEpoch, NodeId, PartitionIndex, TopicId};
+use chronik_types::{LeaderEpoch, NodeId, PartitionIndex, SortedMap, TopicId};
 
 use super::Violation;
 
 /// The leader of each partition in its latest epoch; earlier ones do not come back.
 #[derive(Default)]
-pub(super) struct Leaders(BTreeMap<(TopicId, PartitionIndex), (LeaderEpoch, NodeId)>);
+pub(super) struct Leaders(SortedMap<(TopicId, PartitionIndex), (LeaderEpoch, NodeId)>);
 
 impl Leaders {
     pub(super) fn check(&mut self, image: &Arc<MetadataImage>) -> Result<(), Violation> {

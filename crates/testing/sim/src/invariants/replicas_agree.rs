@@ -7,14 +7,13 @@
 //! The first node to see a batch committed provides the reference copy. Each replica is compared from its local start
 //! to its own high watermark, in full after every restart and then incrementally.
 
-use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hasher};
 
 use chronik_broker::Node;
 use chronik_metadata::image::MetadataImage;
 use chronik_records::batch::BatchIter;
 use chronik_replica::view::ReplicaView;
-use chronik_types::{LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId};
+use chronik_types::{LeaderEpoch, NodeId, Offset, PartitionIndex, SortedMap, TopicId};
 
 use super::Violation;
 
@@ -27,15 +26,15 @@ type Key = (TopicId, PartitionIndex);
 /// The committed batches of all partitions.
 #[derive(Default)]
 pub(super) struct Replicas {
-    partitions: BTreeMap<Key, Committed>,
+    partitions: SortedMap<Key, Committed>,
     /// For each replica, the offset compared since its node started, and its high watermark at that time.
-    compared: BTreeMap<(NodeId, Key), (Offset, Offset)>,
+    compared: SortedMap<(NodeId, Key), (Offset, Offset)>,
 }
 
 #[derive(Default)]
 struct Committed {
     /// Maps a batch's base offset to its end offset and a hash of its bytes.
-    batches: BTreeMap<Offset, (Offset, u64)>,
+    batches: SortedMap<Offset, (Offset, u64)>,
     end: Offset,
     /// The newest leader epoch seen on any replica.
     newest_epoch: LeaderEpoch,

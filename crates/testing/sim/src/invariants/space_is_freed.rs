@@ -2,10 +2,9 @@
 //!
 //! Time counts only while the node runs and its disk is quick.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedMap};
 
 use super::Violation;
 use crate::node::SimNode;
@@ -15,7 +14,7 @@ const OPEN_MAX: Duration = Duration::from_secs(10);
 
 /// Since when each node has been seen with each of its deleted files open.
 #[derive(Default)]
-pub struct DeletedFiles(BTreeMap<NodeId, BTreeMap<u64, Duration>>);
+pub struct DeletedFiles(SortedMap<NodeId, SortedMap<u64, Duration>>);
 
 impl DeletedFiles {
     /// Starts the time of a node's files again, because the node was stopped or frozen.

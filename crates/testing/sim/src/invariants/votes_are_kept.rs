@@ -4,16 +4,14 @@
 //! A replica is identified by its node id and directory id (KIP-853), so a node that lost its disk is a different
 //! replica.
 
-use std::collections::BTreeMap;
-
 use chronik_raft::{Inspection, ReplicaKey};
-use chronik_types::LeaderEpoch;
+use chronik_types::{LeaderEpoch, SortedMap};
 
 use super::Violation;
 
 /// The vote of each replica in each epoch.
 #[derive(Default)]
-pub(super) struct Votes(BTreeMap<(ReplicaKey, LeaderEpoch), ReplicaKey>);
+pub(super) struct Votes(SortedMap<(ReplicaKey, LeaderEpoch), ReplicaKey>);
 
 impl Votes {
     pub(super) fn check(&mut self, seen: &Inspection) -> Result<(), Violation> {

@@ -1,12 +1,11 @@
 //! Disks fill up while leaders are killed. A node must not halt, must hold back votes and epochs that it cannot
 //! persist, and must rejoin by itself once there is space.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
 use chronik_raft::Role;
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedMap};
 
 use super::cluster::{META, SETTLE_MAX, is_settled};
 use crate::clients::Clients;
@@ -88,6 +87,6 @@ fn fill_some(cluster: &mut Cluster) {
 }
 
 /// Returns the current life of each running node.
-fn lives(cluster: &Cluster) -> BTreeMap<NodeId, Life> {
+fn lives(cluster: &Cluster) -> SortedMap<NodeId, Life> {
     cluster.nodes.values().filter_map(|node| Some((node.id, node.life?))).collect()
 }

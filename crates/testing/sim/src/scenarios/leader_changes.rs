@@ -3,14 +3,13 @@
 //! With acks=1, an election, a stop and a move lose nothing. A leader that is killed or frozen loses only what it has
 //! acknowledged just before, and one that is cut off at most half a second more.
 
-use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use chronik_types::{ErrorCode, NodeId};
+use chronik_types::{ErrorCode, NodeId, SortedSet};
 use chronik_wire::messages::ElectLeadersRequest;
 
 use super::cluster::{SETTLE_MAX, is_fully_replicated};
@@ -103,7 +102,7 @@ impl Run {
         self.cluster.expect_within(SETTLE_MAX, "clients have finished", |_| !self.clients.are_busy())?;
         self.cluster.run_for(LAG_MAX)?;
         judge(&mut self.clients, records, &Arc::default());
-        let kept = Arc::new(Mutex::new(BTreeSet::new()));
+        let kept = Arc::new(Mutex::new(SortedSet::new()));
         let numbers = Arc::clone(&kept);
         let oracle = records.clone();
         self.clients.run("c2", |here| async move {

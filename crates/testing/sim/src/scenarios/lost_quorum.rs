@@ -3,7 +3,6 @@
 //! Until then no node may end, and no broker's copy may change. Afterwards every acknowledged record is at its offset,
 //! also if replicas have moved since the copy was made, and if nodes crash during the recovery.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +12,7 @@ use chronik_broker::storage::{METADATA_LOG, MetadataCopy, RecoverQuorum, rejoin_
 use chronik_config::NodeConfig;
 use chronik_log::Files;
 use chronik_log::disk::Disk;
-use chronik_types::{Millis, NodeId};
+use chronik_types::{Millis, NodeId, SortedSet};
 use uuid::Uuid;
 
 use super::cluster::{SETTLE_MAX, is_fully_replicated};
@@ -164,7 +163,7 @@ fn recover(cluster: &mut Cluster, copy: &MetadataCopy) -> Result<()> {
         let config = &NodeConfig::resolve(&cluster.nodes[&id].file)?;
         let files = Files::new(Arc::new(cluster.nodes[&id].disk.clone()), 8);
         if id == NodeId(1) {
-            RecoverQuorum { config, copy, cluster_id: CLUSTER_ID, awaited: BTreeSet::new() }
+            RecoverQuorum { config, copy, cluster_id: CLUSTER_ID, awaited: SortedSet::new() }
                 .run(&files, now, random)?;
         } else {
             rejoin_quorum(&files, config, CLUSTER_ID, now, random)?;

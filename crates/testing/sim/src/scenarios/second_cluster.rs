@@ -4,7 +4,6 @@
 //! transactional producer write to it, with the same client. The node must see each write that was acknowledged exactly
 //! once, none that was aborted, and every other as a whole or not at all. It copies what it sees to a topic of its own.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -20,7 +19,7 @@ use chronik_client::route::TopicRef;
 use chronik_client::topic_client::{Retry, TopicClient};
 use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
 use chronik_runtime::env::Stage;
-use chronik_types::{Millis, NodeId, Offset, PartitionIndex, TopicId};
+use chronik_types::{Millis, NodeId, Offset, PartitionIndex, SortedMap, TopicId};
 
 use super::cluster::{SETTLE_MAX, is_fully_replicated};
 use crate::clients::Clients;
@@ -204,7 +203,8 @@ impl Oracle {
             is_committed: (!commit).then_some(false),
             seen: 0,
         });
-        let batches: BTreeMap<_, _> = indexes.map(|index| (PartitionIndex(index), batch([number]))).collect();
+        let batches: SortedMap<_, _> =
+            indexes.map(|index| (PartitionIndex(index), batch([number]))).collect();
         producer
             .send(&TOPIC.into(), batches, Acks::ALL)
             .await

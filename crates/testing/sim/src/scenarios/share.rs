@@ -5,11 +5,11 @@
 //! a bounded time after the last fault, the groups have no lag. What their members saw is then checked against the
 //! logs.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use chronik_types::SortedMap;
 
 use super::cluster::{SETTLE_MAX, TRANSACTIONS_END_MAX, is_settled};
 use super::groups::OFFSETS_TOPIC;
@@ -207,7 +207,7 @@ impl Work {
                 here.delete_records(Model::default(), -1).await;
             });
         }
-        let nodes: BTreeMap<_, _> = cluster.nodes.values().map(|node| (node.id, node.handle())).collect();
+        let nodes: SortedMap<_, _> = cluster.nodes.values().map(|node| (node.id, node.handle())).collect();
         for group in &self.groups {
             // Three members share two partitions, so at least one partition has two of them.
             for seat in 1..=if group.rules.reads_committed { 3 } else { 1 + 2 * world.below(2) } {

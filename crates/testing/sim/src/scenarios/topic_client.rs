@@ -4,7 +4,6 @@
 //! may be lost or moved, and every reader must see the same records, in offset order and without gaps. Duplicates are
 //! allowed. In the end the start of partition 0 is deleted, and a new reader must be reset to the new start.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -16,7 +15,7 @@ use chronik_client::offsets::LATEST;
 use chronik_client::route::TopicRef;
 use chronik_client::topic_client::{Retry, TopicClient};
 use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
-use chronik_types::{Millis, NodeId, Offset, PartitionIndex, TopicId};
+use chronik_types::{Millis, NodeId, Offset, PartitionIndex, SortedMap, TopicId};
 
 use super::cluster::{SETTLE_MAX, is_fully_replicated};
 use super::zones::{RACK_AWARE, SELECTOR};
@@ -40,11 +39,11 @@ struct Oracle(Arc<Mutex<Observed>>);
 #[derive(Default)]
 struct Observed {
     /// The value at each offset, from acknowledgements and from readers.
-    values: BTreeMap<(PartitionIndex, Offset), Vec<u8>>,
+    values: SortedMap<(PartitionIndex, Offset), Vec<u8>>,
     /// The next offset that each reader must see, by the node's life.
-    positions: BTreeMap<(Life, PartitionIndex), Offset>,
+    positions: SortedMap<(Life, PartitionIndex), Offset>,
     /// How many events each reader has had.
-    events: BTreeMap<(Life, PartitionIndex), u32>,
+    events: SortedMap<(Life, PartitionIndex), u32>,
     /// The log start offset of partition 0. It is the only one whose records are deleted.
     log_start: Offset,
     acknowledged: u64,
@@ -145,7 +144,7 @@ impl Oracle {
 
     fn start_client(&self, node: &Node, world: &World, life: Life, topic: TopicId) {
         let client = node.topic_client("simulation");
-        let from: BTreeMap<_, _> =
+        let from: SortedMap<_, _> =
             (0..PARTITIONS).map(|index| (PartitionIndex(index), Offset::ZERO)).collect();
         self.lock().positions.extend(from.iter().map(|(index, offset)| ((life, *index), *offset)));
         let oracle = self.clone();

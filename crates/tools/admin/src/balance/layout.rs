@@ -3,10 +3,8 @@
 //! A stuck reassignment (its target broker is down, or there is no leader to copy from) is ignored, so that a plan can
 //! move the partition elsewhere.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use chronik_metadata::planner::{self, Cluster, RATE_MIN, Replicas, State};
-use chronik_types::{Name, NodeId, PartitionIndex};
+use chronik_types::{Name, NodeId, PartitionIndex, SortedMap, SortedSet};
 use chronik_wire::messages::ListPartitionReassignmentsRequest;
 
 use crate::facts::{self, Broker};
@@ -16,7 +14,7 @@ const TIMEOUT_MS: i32 = 30_000;
 
 /// The reassignments in progress, by topic and partition.
 #[derive(Default)]
-pub struct Reassignments(BTreeMap<Name, BTreeMap<i32, Reassignment>>);
+pub struct Reassignments(SortedMap<Name, SortedMap<i32, Reassignment>>);
 
 /// A reassignment in progress.
 pub struct Reassignment {
@@ -42,7 +40,8 @@ impl Reassignments {
         let live = live_brokers(client)?;
         let names: Vec<&str> = response.topics.iter().map(|topic| &*topic.name).collect();
         let described = client.metadata(Some(&names), false)?.topics;
-        let described: BTreeMap<&str, &Topic> = described.iter().map(|topic| (&*topic.name, topic)).collect();
+        let described: SortedMap<&str, &Topic> =
+            described.iter().map(|topic| (&*topic.name, topic)).collect();
         for topic in &response.topics {
             for partition in &topic.partitions {
                 let index = partition.partition_index.0;
@@ -72,7 +71,7 @@ impl Reassignments {
 ///
 /// # Errors
 /// No broker answers.
-pub fn live_brokers(client: &mut Client) -> Result<BTreeSet<i32>, Error> {
+pub fn live_brokers(client: &mut Client) -> Result<SortedSet<i32>, Error> {
     Ok(facts::brokers(client)?.all.iter().filter(|(_, broker)| !broker.fenced).map(|(id, _)| id.0).collect())
 }
 
@@ -104,7 +103,7 @@ pub(super) fn with_topics(client: &mut Client) -> Result<(Cluster, Vec<Topic>), 
 }
 
 pub(super) fn cluster(
-    brokers: &BTreeMap<NodeId, Broker>,
+    brokers: &SortedMap<NodeId, Broker>,
     topics: &[Topic],
     moving: &Reassignments,
 ) -> Cluster {

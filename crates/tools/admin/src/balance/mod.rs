@@ -6,7 +6,7 @@
 mod figures;
 mod layout;
 
-use std::collections::BTreeSet;
+use chronik_types::SortedSet;
 
 pub use chronik_calls::balance::Status;
 use chronik_calls::{Call, DescribeBalancer, DescribeDiskHealth, DescribeLoad};
@@ -168,7 +168,7 @@ fn add_dirs(broker: &mut planner::Broker, dirs: &[LogDir]) {
     }
     let usable = dirs.iter().filter(|dir| !dir.is_offline && (!dir.is_cordoned || is_cordoned(dirs)));
     // Directories with the same figures may share a volume.
-    let volumes: BTreeSet<(u64, u64)> =
+    let volumes: SortedSet<(u64, u64)> =
         usable.filter_map(|dir| dir.space).map(|space| (space.free, space.total)).collect();
     broker.disk = volumes.first().map(|(least, _)| Disk {
         total_bytes: volumes.iter().map(|(_, total)| *total).fold(0, u64::saturating_add),

@@ -1,8 +1,6 @@
 //! The group requests that the commands share: listing groups, and fetching and committing offsets.
 
-use std::collections::BTreeMap;
-
-use chronik_types::{ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex};
+use chronik_types::{ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, SortedMap};
 use chronik_wire::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use chronik_wire::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use chronik_wire::messages::{ListGroupsRequest, OffsetCommitRequest, OffsetFetchRequest};
@@ -77,7 +75,11 @@ pub fn list(client: &mut Client) -> Result<Vec<Listed>, Error> {
 ///
 /// # Errors
 /// The coordinator cannot be reached or refuses an offset, as it does while the group has members.
-pub fn commit(client: &mut Client, group: &str, offsets: &BTreeMap<(String, i32), i64>) -> Result<(), Error> {
+pub fn commit(
+    client: &mut Client,
+    group: &str,
+    offsets: &SortedMap<(String, i32), i64>,
+) -> Result<(), Error> {
     let plain = |offset: &i64| Committed { offset: *offset, leader_epoch: -1, metadata: String::new() };
     commit_all(client, group, &offsets.iter().map(|(key, offset)| (key.clone(), plain(offset))).collect())
 }
@@ -98,7 +100,7 @@ fn commit_at_once(
     group: &str,
     offsets: &[(&(String, i32), &Committed)],
 ) -> Result<(), Error> {
-    let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
+    let mut topics: SortedMap<&str, Vec<OffsetCommitRequestPartition>> = SortedMap::new();
     for &((topic, partition), committed) in offsets {
         let partition = OffsetCommitRequestPartition {
             partition_index: PartitionIndex(*partition),
@@ -158,7 +160,7 @@ pub fn committed_by(
     client: &mut Client,
     coordinator: NodeId,
     groups: &[&str],
-) -> Result<BTreeMap<String, Offsets>, Error> {
+) -> Result<SortedMap<String, Offsets>, Error> {
     let fetched = client.call_node(coordinator, 9, |_| {
         let group = |group: &&str| OffsetFetchRequestGroup {
             group_id: (*group).into(),

@@ -2,11 +2,9 @@
 //!
 //! Each type has its own request, which answers `GROUP_ID_NOT_FOUND` for a group of another type.
 
-use std::collections::BTreeMap;
-
 use anyhow::{Result, bail};
 use chronik_records::internal::subscription::read_assignment;
-use chronik_types::{ErrorCode, NodeId, PartitionIndex};
+use chronik_types::{ErrorCode, NodeId, PartitionIndex, SortedMap};
 use chronik_wire::messages::{
     ConsumerGroupDescribeRequest, DescribeGroupsRequest, ShareGroupDescribeRequest,
     StreamsGroupDescribeRequest,
@@ -55,7 +53,7 @@ pub struct Described {
 
 impl Described {
     /// The owner of each partition: the member's client id and host.
-    pub(super) fn owners(&self) -> BTreeMap<(String, i32), String> {
+    pub(super) fn owners(&self) -> SortedMap<(String, i32), String> {
         let of_member = |member: &Member| {
             let owner = format!("{} {}", member.client, member.host);
             let partitions = member.assigned.iter().flat_map(|(topic, partitions)| {
@@ -124,9 +122,9 @@ pub fn describe_if_exists(client: &mut Client, group: &str) -> Result<Option<Des
 }
 
 /// Returns the number of members of each group. A group is missing if its coordinator refuses or does not answer.
-pub fn member_counts(client: &mut Client, groups: &[Listed]) -> BTreeMap<String, usize> {
-    let mut counts = BTreeMap::new();
-    let mut to_ask: BTreeMap<(NodeId, &str), Vec<_>> = BTreeMap::new();
+pub fn member_counts(client: &mut Client, groups: &[Listed]) -> SortedMap<String, usize> {
+    let mut counts = SortedMap::new();
+    let mut to_ask: SortedMap<(NodeId, &str), Vec<_>> = SortedMap::new();
     for listed in groups {
         if listed.state == "Empty" {
             counts.insert(listed.group.clone(), 0);
@@ -162,7 +160,7 @@ pub fn member_counts(client: &mut Client, groups: &[Listed]) -> BTreeMap<String,
 ///
 /// # Errors
 /// No broker answers.
-pub fn own_settings(client: &mut Client, group: &str) -> Result<Option<BTreeMap<String, String>>, Error> {
+pub fn own_settings(client: &mut Client, group: &str) -> Result<Option<SortedMap<String, String>>, Error> {
     let settings = match client.settings(&Owner::Group(group.to_owned())) {
         Err(Error::Refused { .. }) => return Ok(None),
         settings => settings?,

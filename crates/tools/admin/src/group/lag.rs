@@ -1,10 +1,9 @@
 //! A group's lag: its committed offsets against the ends of their partitions.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::Result;
-use chronik_types::Millis;
+use chronik_types::{Millis, SortedSet};
 
 use super::{Committed, Described, Offsets, Total, coordinator};
 use crate::records::{From, Position, Span, first_timestamp, positions};
@@ -72,7 +71,7 @@ fn rows(client: &mut Client, described: &Described, waits: bool) -> Result<Vec<R
     let group = &described.group;
     let mut committed = client.retry(|client| coordinator::committed(client, group))?;
     let owners = described.owners();
-    let mut all: BTreeSet<(String, i32)> = committed.keys().chain(owners.keys()).cloned().collect();
+    let mut all: SortedSet<(String, i32)> = committed.keys().chain(owners.keys()).cloned().collect();
     let others = client.partitions_of(all.iter().map(|(topic, _)| topic.as_str()).collect())?;
     all.extend(others.iter().cloned());
     let wanted = by_topic(all.iter().map(|(topic, partition)| (topic.as_str(), *partition)));

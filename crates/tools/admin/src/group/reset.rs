@@ -3,9 +3,8 @@
 //! The offsets of a share group are its start offsets. Setting one also forgets which later records were finished, and
 //! their delivery counts.
 
-use std::collections::BTreeMap;
-
 use anyhow::{Context, Result, anyhow, bail};
+use chronik_types::SortedMap;
 
 use super::{Kind, check_empty, coordinator, share};
 use crate::text::time;
@@ -68,7 +67,7 @@ impl Kind {
 }
 
 /// A group's offsets by topic and partition.
-type Current = BTreeMap<(String, i32), i64>;
+type Current = SortedMap<(String, i32), i64>;
 
 /// Computes the offsets that a reset would commit, without changing anything. An empty `topics` means all topics with
 /// offsets, except the repartition topics of a streams group: their records would be processed twice. As in Kafka's

@@ -1,11 +1,9 @@
 //! The admin requests of share groups (KIP-932): ShareGroupDescribe (77), DescribeShareGroupOffsets (90) and
 //! AlterShareGroupOffsets (91).
 
-use std::collections::BTreeMap;
-
 use chronik_calls::CountShareRecords;
 use chronik_calls::share::Counts;
-use chronik_types::{ErrorCode, Millis, NodeId, Offset, PartitionIndex};
+use chronik_types::{ErrorCode, Millis, NodeId, Offset, PartitionIndex, SortedMap};
 use chronik_wire::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
@@ -45,7 +43,7 @@ pub struct Start {
 }
 
 /// By topic and partition.
-pub type Starts = BTreeMap<(String, i32), Start>;
+pub type Starts = SortedMap<(String, i32), Start>;
 
 pub(super) fn describe(client: &mut Client, node: NodeId, group: &str) -> Result<Described, Error> {
     let request = ShareGroupDescribeRequest { group_ids: vec![group.into()], ..Default::default() };
@@ -143,7 +141,7 @@ pub(super) fn starts_by(
     client: &mut Client,
     coordinator: NodeId,
     groups: &[&str],
-) -> Result<BTreeMap<String, Starts>, Error> {
+) -> Result<SortedMap<String, Starts>, Error> {
     let groups = groups.iter().map(|group| request_for(group, None)).collect();
     let request = DescribeShareGroupOffsetsRequest { groups };
     let answer = client.call_node(coordinator, OFFSETS_VERSION_MAX, |_| request)?;
@@ -155,8 +153,8 @@ pub(super) fn starts_by(
 ///
 /// # Errors
 /// The coordinator cannot be reached or refuses an offset, as it does while the group has members.
-pub fn alter(client: &mut Client, group: &str, offsets: &BTreeMap<(String, i32), i64>) -> Result<(), Error> {
-    let mut topics: BTreeMap<&str, Vec<AlterShareGroupOffsetsRequestPartition>> = BTreeMap::new();
+pub fn alter(client: &mut Client, group: &str, offsets: &SortedMap<(String, i32), i64>) -> Result<(), Error> {
+    let mut topics: SortedMap<&str, Vec<AlterShareGroupOffsetsRequestPartition>> = SortedMap::new();
     for ((topic, partition), offset) in offsets {
         topics.entry(topic).or_default().push(AlterShareGroupOffsetsRequestPartition {
             partition_index: PartitionIndex(*partition),
@@ -183,7 +181,7 @@ pub fn alter(client: &mut Client, group: &str, offsets: &BTreeMap<(String, i32),
 
 /// Returns a sentence for each reason for which dead letters cannot be written.
 pub fn blocked(starts: &Starts) -> Vec<String> {
-    let mut reasons: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    let mut reasons: SortedMap<&str, Vec<String>> = SortedMap::new();
     for ((topic, partition), start) in starts {
         if let Some(reason) = &start.blocked {
             reasons.entry(reason).or_default().push(format!("{topic}-{partition}"));

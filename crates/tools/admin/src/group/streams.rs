@@ -1,8 +1,6 @@
 //! StreamsGroupDescribe (89): the topology of a streams group (KIP-1071), and the tasks of its members.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use chronik_types::{ErrorCode, Name, NodeId};
+use chronik_types::{ErrorCode, Name, NodeId, SortedMap, SortedSet};
 use chronik_wire::messages::StreamsGroupDescribeRequest;
 use chronik_wire::messages::streams_group_describe_response as response;
 
@@ -35,7 +33,7 @@ pub struct Instance {
     pub topology_epoch: i32,
     /// The address for interactive queries.
     pub endpoint: Option<String>,
-    pub tags: BTreeMap<String, String>,
+    pub tags: SortedMap<String, String>,
     /// Task ids as Kafka Streams writes them: `SUBTOPOLOGY_PARTITION`.
     pub active: Vec<String>,
     pub standby: Vec<String>,
@@ -55,7 +53,7 @@ impl Subtopology {
 
 impl Topology {
     /// Returns the names of the repartition and changelog topics.
-    pub fn internal_topics(&self) -> BTreeSet<String> {
+    pub fn internal_topics(&self) -> SortedSet<String> {
         let parts = self.subtopologies.iter();
         parts.flat_map(|part| part.repartition_sources.iter().chain(&part.changelogs)).cloned().collect()
     }
@@ -68,7 +66,7 @@ impl Topology {
 /// The metadata of the topics cannot be fetched.
 pub fn statuses(client: &mut Client, group: &Described) -> Result<Vec<String>, Error> {
     let Some(topology) = &group.topology else { return Ok(Vec::new()) };
-    let sources: BTreeSet<String> =
+    let sources: SortedSet<String> =
         topology.subtopologies.iter().flat_map(|part| part.sources.clone()).collect();
     let mut statuses = Vec::new();
     for (code, topics) in
@@ -195,7 +193,7 @@ fn member(member: &response::Member, parts: &[Subtopology]) -> Member {
 fn task_ids(tasks: &[response::TaskIds]) -> Vec<String> {
     let ids =
         tasks.iter().flat_map(|part| part.partitions.iter().map(|index| (&*part.subtopology_id, index.0)));
-    ids.collect::<BTreeSet<_>>().iter().map(|(part, partition)| format!("{part}_{partition}")).collect()
+    ids.collect::<SortedSet<_>>().iter().map(|(part, partition)| format!("{part}_{partition}")).collect()
 }
 
 fn strings(names: &[Name]) -> Vec<String> {

@@ -3,10 +3,9 @@
 //! Groups are asked for in batches, and the end offset of a partition is fetched once. Only the sums are kept, so the
 //! memory does not grow with groups times partitions.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedMap, SortedSet};
 
 use super::{Kind, Listed, Offsets, committed_by, share};
 use crate::{Client, Error, by_topic, platform};
@@ -75,7 +74,7 @@ impl Total {
 }
 
 /// A group's totals, by topic.
-pub type Totals = BTreeMap<String, Total>;
+pub type Totals = SortedMap<String, Total>;
 
 /// Returns the totals of `groups`, by name; with `topic`, only those for that topic. A group is missing if its
 /// coordinator refuses or does not answer, or if its turn came after `deadline` ([`platform::elapsed`]).
@@ -87,14 +86,14 @@ pub fn totals(
     groups: &[Listed],
     topic: Option<&str>,
     deadline: Duration,
-) -> Result<BTreeMap<String, Totals>, Error> {
-    let mut by_coordinator: BTreeMap<(NodeId, bool), Vec<&str>> = BTreeMap::new();
+) -> Result<SortedMap<String, Totals>, Error> {
+    let mut by_coordinator: SortedMap<(NodeId, bool), Vec<&str>> = SortedMap::new();
     for group in groups {
         let is_share = group.kind == Kind::Share.name();
         by_coordinator.entry((group.coordinator, is_share)).or_default().push(&group.group);
     }
     let is_wanted = |name: &str| topic.is_none_or(|topic| topic == name);
-    let mut all = BTreeMap::new();
+    let mut all = SortedMap::new();
     let mut ends = Ends::new();
     for ((coordinator, is_share), groups) in by_coordinator {
         for batch in groups.chunks(GROUPS_MAX).take_while(|_| platform::elapsed() < deadline) {
@@ -128,16 +127,16 @@ pub fn sum_by_topic(partitions: impl Iterator<Item = (String, Total)>) -> Totals
 }
 
 /// End offsets by topic and partition; `None` if the leader did not tell it.
-type Ends = BTreeMap<(String, i32), Option<i64>>;
+type Ends = SortedMap<(String, i32), Option<i64>>;
 
 fn fetch_missing_ends(
     client: &mut Client,
-    committed: &BTreeMap<String, Offsets>,
+    committed: &SortedMap<String, Offsets>,
     ends: &mut Ends,
 ) -> Result<(), Error> {
-    let new = || committed.values().flat_map(BTreeMap::keys).filter(|key| !ends.contains_key(*key));
+    let new = || committed.values().flat_map(SortedMap::keys).filter(|key| !ends.contains_key(*key));
     let missing = client.partitions_of(new().map(|(topic, _)| topic.as_str()).collect())?;
-    let missing: BTreeSet<_> = missing.into_iter().chain(new().cloned()).collect();
+    let missing: SortedSet<_> = missing.into_iter().chain(new().cloned()).collect();
     let found =
         client.end_offsets(&by_topic(missing.iter().map(|(topic, index)| (topic.as_str(), *index))))?;
     for key in missing {
@@ -149,7 +148,7 @@ fn fetch_missing_ends(
 
 /// Adds up all partitions of the topics in which a group has `offsets`.
 fn against(offsets: &Offsets, ends: &Ends) -> Totals {
-    let topics: BTreeSet<&String> = offsets.keys().map(|(topic, _)| topic).collect();
+    let topics: SortedSet<&String> = offsets.keys().map(|(topic, _)| topic).collect();
     let partitions =
         topics.into_iter().flat_map(|topic| ends.range((topic.clone(), 0)..=(topic.clone(), i32::MAX)));
     sum_by_topic(partitions.map(|(key, end)| {

@@ -3,9 +3,7 @@
 //! The terms are Kafka's. A partition is under-replicated if its ISR lacks a replica, whether or not it has a leader.
 //! Where each partition gets one state, the worst [`Trouble`] counts. Partitions that share a cause are one finding.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedMap, SortedSet};
 
 use super::Finding;
 use crate::facts::{Facts, QuorumStatus, loads};
@@ -87,7 +85,7 @@ impl Judged<'_> {
 /// Judges every partition, by the metadata and by what its leader reports.
 pub fn partitions(facts: &Facts) -> Vec<Judged<'_>> {
     let unserved = facts.unserved().flat_map(|(id, _, names)| names.iter().map(move |name| (id, &**name)));
-    let unserved: BTreeSet<(NodeId, &str)> = unserved.collect();
+    let unserved: SortedSet<(NodeId, &str)> = unserved.collect();
     let mut all = Vec::new();
     for topic in &facts.topics {
         for partition in &topic.partitions {
@@ -152,7 +150,7 @@ pub(super) fn problems(facts: &Facts) -> Vec<Finding> {
 /// leader that does not serve, or the replicas that are out of sync.
 fn of_partitions(facts: &Facts) -> Vec<Finding> {
     let judged = partitions(facts);
-    let mut causes: BTreeMap<(Trouble, Vec<i32>), Vec<&Judged<'_>>> = BTreeMap::new();
+    let mut causes: SortedMap<(Trouble, Vec<i32>), Vec<&Judged<'_>>> = SortedMap::new();
     // Internal topics come last, so that the names in a message are those of the user's topics.
     let of_kind = |is_internal| judged.iter().filter(move |one| one.topic.is_internal == is_internal);
     for one in of_kind(false).chain(of_kind(true)) {
@@ -341,10 +339,10 @@ mod tests {
             quorum: QuorumStatus::Hidden,
             topics: vec![topic],
             dirs: [(NodeId(1), Ok(vec![dir]))].into(),
-            unserved: BTreeMap::new(),
+            unserved: SortedMap::new(),
             problems: Vec::new(),
             saturated: Vec::new(),
-            unstable: BTreeSet::new(),
+            unstable: SortedSet::new(),
             is_all_allowed: true,
         }
     }

@@ -3,10 +3,8 @@
 //! While they cannot, a Chronik broker keeps the records unfinished, which stops the partition in the end. A Kafka
 //! broker drops them.
 
-use std::collections::BTreeSet;
-
 use chronik_config::DeadLetterConfig;
-use chronik_types::ErrorCode;
+use chronik_types::{ErrorCode, SortedSet};
 
 use super::Finding;
 use crate::group::{self, Kind, share};
@@ -77,7 +75,7 @@ pub(super) fn check(client: &mut Client, is_in_trouble: bool) -> Vec<Finding> {
 }
 
 /// Returns the groups that have a dead-letter topic, or may have one.
-fn candidates(client: &mut Client) -> BTreeSet<String> {
+fn candidates(client: &mut Client) -> SortedSet<String> {
     // The first list may be hidden from this user, or unknown to an older broker.
     let groups = match client.configured_groups() {
         Ok(groups) => groups.into_iter().collect(),
@@ -89,7 +87,7 @@ fn candidates(client: &mut Client) -> BTreeSet<String> {
     both.filter(|(_, settings)| !value(settings, TOPIC_KEY).is_empty()).map(|(group, _)| group).collect()
 }
 
-fn share_groups(client: &mut Client) -> BTreeSet<String> {
+fn share_groups(client: &mut Client) -> SortedSet<String> {
     let listed = group::list(client).unwrap_or_default().into_iter();
     listed.filter(|group| group.kind == Kind::Share.name()).map(|group| group.group).collect()
 }

@@ -1,11 +1,9 @@
 //! Whether a socket's window or a link limits replication, a mirror or clients.
 
-use std::collections::BTreeMap;
-
 use chronik_calls::DescribeNetwork;
 use chronik_calls::network::{Limit, Peer, Report};
 use chronik_net::tcp::NEAR;
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedMap};
 
 use super::Finding;
 use crate::Client;
@@ -39,7 +37,7 @@ fn judge(reports: &[(NodeId, Report)]) -> Vec<Finding> {
         findings.push(Finding::fine(ABOUT, text));
     }
     findings.extend(peers().filter_map(|(id, peer)| limited(id, peer)));
-    let mut costs: BTreeMap<String, Vec<NodeId>> = BTreeMap::new();
+    let mut costs: SortedMap<String, Vec<NodeId>> = SortedMap::new();
     for (id, report) in reports {
         if let Some(delay) = report.queue_delay_us {
             let finding =

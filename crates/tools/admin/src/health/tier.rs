@@ -1,6 +1,6 @@
 //! Checks tiered storage: the store, the catalog, the uploads, Kafka brokers, and the way back to Kafka.
 
-use std::collections::BTreeSet;
+use chronik_types::SortedSet;
 
 use super::Finding;
 use crate::facts::Facts;
@@ -34,7 +34,7 @@ pub(super) fn check(client: &mut Client, facts: &Facts) -> Vec<Finding> {
 /// Has each broker that has an object store try it, which shows wrong keys before a topic depends on them.
 pub fn try_stores(client: &mut Client, facts: &Facts) -> Vec<Finding> {
     // A broker that does not answer is another check's finding.
-    let answering: BTreeSet<_> = facts.known_dirs().map(|(id, _)| id).collect();
+    let answering: SortedSet<_> = facts.known_dirs().map(|(id, _)| id).collect();
     let brokers = client.brokers().into_iter().flatten().filter(|id| answering.contains(id));
     let check = |id| Some((id, client.ask(Some(id), ABOUT, &chronik_calls::CheckObjectStore {}).ok()?));
     let tried: Vec<_> = brokers.filter_map(check).collect();

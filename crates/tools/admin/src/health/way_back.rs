@@ -1,9 +1,8 @@
 //! Names the waiting records, tables, ACLs and settings that Kafka would ignore if it took the cluster back.
 
-use std::collections::BTreeSet;
-
 use chronik_config::ShareConfig;
 use chronik_metadata::acl::Acl;
+use chronik_types::SortedSet;
 
 use super::{Finding, answering, has_tables};
 use crate::facts::Facts;
@@ -22,7 +21,7 @@ pub fn way_back(client: &mut Client, facts: &Facts) -> Vec<Finding> {
     let schedules = schedules.iter().map(|one| format!("{} ({})", one.name(), one.undelivered())).collect();
     let acls = client.acls().unwrap_or_default();
     let user_groups = |of: fn(&Acl) -> Option<&str>| -> Vec<String> {
-        acls.iter().filter_map(of).collect::<BTreeSet<_>>().into_iter().map(str::to_owned).collect()
+        acls.iter().filter_map(of).collect::<SortedSet<_>>().into_iter().map(str::to_owned).collect()
     };
     let remarks: [(&str, Vec<String>); 8] = [
         ("Kafka would name the users of tokens without the prefix", user_prefixes(client, facts)),
@@ -81,7 +80,8 @@ fn share_limits(client: &mut Client, facts: &Facts) -> Vec<String> {
     let of_broker = |id| client.settings_of(&[Owner::Broker(id)], Some(&ShareConfig::DYNAMIC_LIMITS));
     let all = answering(facts).into_iter().flat_map(of_broker).flatten().flatten();
     let dynamic = all.filter(|one| matches!(one.source, Source::Broker | Source::AllBrokers));
-    let lines: BTreeSet<_> = dynamic.filter_map(|one| Some(format!("{}={}", one.name, one.value?))).collect();
+    let lines: SortedSet<_> =
+        dynamic.filter_map(|one| Some(format!("{}={}", one.name, one.value?))).collect();
     lines.into_iter().collect()
 }
 

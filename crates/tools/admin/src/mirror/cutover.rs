@@ -1,10 +1,10 @@
 //! The operator's part of a cut-over: decide whether it is safe, ask for it, and wait. The brokers carry it out.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use chronik_config::{Exclusion, StateKind};
+use chronik_types::SortedSet;
 
 use super::{Mirror, MirrorConfig, MirrorState, Progress, UnmovedProducer, names};
 use crate::text::time::lag;
@@ -138,7 +138,7 @@ impl Mirror {
             let survey = self.survey(client, self.config.topics.clone());
             let survey =
                 survey.with_context(|| format!("the topics have moved; to look for new ones, {again}"))?;
-            let moved: BTreeSet<&String> = self.topics.iter().map(|one| &one.topic.name).collect();
+            let moved: SortedSet<&String> = self.topics.iter().map(|one| &one.topic.name).collect();
             let is_new = |name: &String| {
                 !moved.contains(name) && !exclusions.iter().any(|one| one.covers(StateKind::Topic, name, ""))
             };
@@ -164,7 +164,7 @@ impl Mirror {
             }
             let now = platform::elapsed();
             let outcome = if !states.iter().any(is_under_way) {
-                let states: BTreeSet<_> = states.into_iter().collect();
+                let states: SortedSet<_> = states.into_iter().collect();
                 format!("the topics have not moved, and are {}", joined(states, " or "))
             } else if now >= deadline
                 && self.set_at_once(client, topics.clone(), MirrorState::Forwarding).is_ok()

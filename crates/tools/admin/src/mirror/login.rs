@@ -3,19 +3,18 @@
 //! Key and trust stores that exist on this machine go into the text as PEM, so that brokers need no files. Any other
 //! name of a file stays, and must be in the brokers' `chronik.mirrors.secrets.dir`.
 
-use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use chronik_security::tls::{Passwords, Store};
-use chronik_types::properties;
+use chronik_types::{SortedMap, properties};
 
 /// The longest value of a setting.
 const BYTES_MAX: usize = i16::MAX as usize;
 
-type Properties = BTreeMap<String, String>;
+type Properties = SortedMap<String, String>;
 
 /// Returns the login in a file, and its `bootstrap.servers`.
 pub(super) fn read_login(path: &Path) -> Result<(String, Option<String>)> {

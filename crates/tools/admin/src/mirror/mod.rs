@@ -13,7 +13,6 @@ mod status;
 mod stop;
 mod verify;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
@@ -24,6 +23,7 @@ pub use chronik_config::{MirrorConfig, MirrorState, MirroredTopic};
 pub use chronik_metadata::mirror::{GroupStatus, PartitionStatus, Remedy, UnmovedProducer};
 use chronik_metadata::mirror::{Refusal, can_be_mirrored};
 use chronik_types::ErrorCode;
+use chronik_types::{SortedMap, SortedSet};
 
 use crate::text::named;
 use crate::{Client, Error, Owner, Topic, platform};
@@ -104,7 +104,7 @@ pub fn is_pattern(text: &str) -> bool {
 /// The cluster's settings cannot be read.
 pub fn configs(client: &mut Client) -> Result<Vec<MirrorConfig>, Error> {
     let settings = client.settings(&Owner::AllBrokers)?.into_iter();
-    let mut values: BTreeMap<String, String> =
+    let mut values: SortedMap<String, String> =
         settings.filter_map(|one| Some((one.name, one.value?))).collect();
     if values.keys().any(|key| MirrorConfig::owns(key)) {
         values.extend(client.cluster_state()?);
@@ -134,9 +134,9 @@ pub fn mirrored(client: &mut Client, topics: &[Topic]) -> Result<(Vec<Mirrored>,
 }
 
 /// Returns those of `topics` that a mirror fills, as far as the user may know. Without a mirror, it looks at none.
-pub fn filled(client: &mut Client, topics: &[Topic]) -> BTreeMap<String, MirroredTopic> {
+pub fn filled(client: &mut Client, topics: &[Topic]) -> SortedMap<String, MirroredTopic> {
     if configs(client).unwrap_or_default().is_empty() {
-        return BTreeMap::new();
+        return SortedMap::new();
     }
     let found = mirrored(client, topics).unwrap_or_default().0.into_iter();
     found.filter(|one| one.of.state.is_read_only()).map(|one| (one.topic.name, one.of)).collect()
@@ -215,7 +215,7 @@ impl Mirror {
         }
         // New topics forward from when all others do, until none does.
         let before = Mirror::named(client, self.name(), &[])?;
-        let changed: BTreeSet<String> = names(&topics).into_iter().collect();
+        let changed: SortedSet<String> = names(&topics).into_iter().collect();
         let is_other = |one: &&Mirrored| !changed.contains(&one.topic.name);
         let unlike = before
             .topics_in(&|state| state.is_read_only() && (state.forwards() || state.holds()) != forwards);

@@ -3,13 +3,13 @@
 //! A broker compares one fetch in each call. Each cluster compacts by itself, so a record that one of them lacks is a
 //! difference only if no later record has its key. Those keys are remembered here.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use chronik_calls::CompareMirrorRecords;
 use chronik_calls::mirror::{ComparedRecords, Comparison, Impact, KeyedRecord, SharedRange, Side, Verdict};
 use chronik_config::StateKind;
-use chronik_types::Offset;
+use chronik_types::{Offset, SortedMap};
 
 use super::{Mirror, MirrorState, Verified};
 use crate::text::counted;
@@ -29,8 +29,8 @@ struct Scan {
     /// What is left to read on one side beyond the shared offsets, where a key may have got another value.
     tails: Vec<CompareMirrorRecords>,
     /// The keys whose last value so far only one side has, with its offset.
-    only_there: BTreeMap<u64, Offset>,
-    only_here: BTreeMap<u64, Offset>,
+    only_there: SortedMap<u64, Offset>,
+    only_here: SortedMap<u64, Offset>,
     compacted: usize,
     may_have_deleted: bool,
 }
@@ -109,8 +109,8 @@ impl Scan {
                 wants_keys: false,
             },
             tails: Vec::new(),
-            only_there: BTreeMap::new(),
-            only_here: BTreeMap::new(),
+            only_there: SortedMap::new(),
+            only_here: SortedMap::new(),
             compacted: 0,
             may_have_deleted: false,
         }

@@ -1,11 +1,9 @@
 //! How far a mirror has come: its topics, joined with what each broker reports.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use chronik_calls::DescribeMirrors;
 use chronik_config::stored::{ProducerIdMin, Stored};
 use chronik_metadata::mirror::Status;
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedMap, SortedSet};
 
 use super::{GroupStatus, Mirror, MirrorState, Mirrored, PartitionStatus, UnmovedProducer};
 use crate::{Client, Error, Topic, platform};
@@ -19,7 +17,7 @@ pub struct Progress {
     /// One for each of the mirror's topics, in their order.
     pub topics: Vec<TopicProgress>,
     /// What fails, by area and text, with the brokers that say so.
-    pub problems: BTreeMap<(String, String), Vec<NodeId>>,
+    pub problems: SortedMap<(String, String), Vec<NodeId>>,
     /// The brokers that have not answered, and why.
     pub silent: Vec<(NodeId, String)>,
     /// Sorted by topic and id.
@@ -141,10 +139,10 @@ impl Mirror {
         };
         let mut own = client.retry(|client| client.metadata(None, false))?.topics;
         let (mirrored, hidden) = super::mirrored(client, &own)?;
-        let foreign: BTreeSet<&String> = mirrored.iter().map(|one| &one.topic.name).chain(&hidden).collect();
+        let foreign: SortedSet<&String> = mirrored.iter().map(|one| &one.topic.name).chain(&hidden).collect();
         own.retain(|topic| !topic.is_internal && !foreign.contains(&topic.name));
         let since = platform::now().0 - IN_USE_MS;
-        let mut ids = |topics: &[Topic], since: i64| -> Result<BTreeSet<i64>, Error> {
+        let mut ids = |topics: &[Topic], since: i64| -> Result<SortedSet<i64>, Error> {
             let found =
                 client.producers(topics, |one| one.producer_id < min && one.last_timestamp >= since)?;
             Ok(found.into_iter().map(|one| one.producer.producer_id.0).collect())

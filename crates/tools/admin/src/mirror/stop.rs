@@ -3,10 +3,10 @@
 //! They are paused first, so that the open transactions that are read are those that the leaders then abort. Neither
 //! that list nor the lag is worth delaying the failover, so each broker is asked once, briefly.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::Result;
+use chronik_types::SortedMap;
 
 use super::{Mirror, MirrorState, Verb, names};
 use crate::{Client, PartitionProducer, Topic};
@@ -88,7 +88,7 @@ fn leaderless(topics: &[Topic]) -> Option<String> {
 
 fn aborted(producers: &[PartitionProducer]) -> Vec<Aborted> {
     let is_open = |one: &PartitionProducer| one.producer.current_txn_start_offset.0 >= 0;
-    let mut by_id: BTreeMap<i64, Vec<&PartitionProducer>> = BTreeMap::new();
+    let mut by_id: SortedMap<i64, Vec<&PartitionProducer>> = SortedMap::new();
     for one in producers {
         by_id.entry(one.producer.producer_id.0).or_default().push(one);
     }

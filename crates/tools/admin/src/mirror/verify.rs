@@ -3,13 +3,13 @@
 //! A broker compares one [`StateKind`] in each call. Only the offsets of groups are compared here. Several calls run
 //! at a time, so that they share their round trips to the source.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Result, bail};
 use chronik_calls::CompareMirrorState;
 use chronik_calls::mirror::{Comparison, Difference, Impact, SharedRange, SourceGroup, Verdict};
 use chronik_config::{Exclusion, StateKind, matches_pattern};
+use chronik_types::{SortedMap, SortedSet};
 
 use super::{GroupStatus, Mirror, MirrorState, names};
 use crate::group::{self, share};
@@ -39,7 +39,7 @@ pub struct Verify {
 #[derive(Default)]
 pub struct Verified {
     /// The kinds that were compared. One that is excluded as a whole is not.
-    pub kinds: BTreeMap<StateKind, Comparison>,
+    pub kinds: SortedMap<StateKind, Comparison>,
     exclusions: Vec<Exclusion>,
     is_cutover: bool,
 }
@@ -169,7 +169,7 @@ impl Mirror {
         let is_whole = verify.topics.is_empty() && !is_cutover;
         let own = names(&self.topics_in(&|state| state.is_read_only() || !is_cutover));
         let is_copying = !self.topics_in(&MirrorState::is_read_only).is_empty();
-        let mut kinds = BTreeMap::new();
+        let mut kinds = SortedMap::new();
         let mut calls = Vec::new();
         for (kind, _) in StateKind::ALL {
             if !is_whole && !kind.moves_with_topics() || exclusions.iter().any(|one| one.covers_all(kind)) {
@@ -208,7 +208,7 @@ impl Mirror {
             }
         }
         // The groups that read only other topics.
-        let mut unrelated = BTreeSet::new();
+        let mut unrelated = SortedSet::new();
         for (&kind, found) in &mut kinds {
             let others = found.groups.extract_if(.., |one| !is_whole && one.offsets.is_empty());
             unrelated.extend(others.filter(|one| one.has_offsets).map(|one| one.name));
@@ -227,7 +227,7 @@ impl Mirror {
         if found.groups.is_empty() {
             return Ok(());
         }
-        let statuses: BTreeMap<String, GroupStatus> =
+        let statuses: SortedMap<String, GroupStatus> =
             self.progress(client)?.groups.into_iter().map(|one| (one.group.clone(), one)).collect();
         for there in std::mem::take(&mut found.groups) {
             let name = &there.name;
@@ -285,7 +285,7 @@ impl Mirror {
         &self,
         client: &mut Client,
         there: &SourceGroup,
-        here: &BTreeMap<(String, i32), i64>,
+        here: &SortedMap<(String, i32), i64>,
         found: &mut Comparison,
     ) {
         let name = &there.name;
@@ -313,9 +313,9 @@ impl Mirror {
 }
 
 /// Reads the offsets that a group of the source has in this cluster.
-fn offsets(client: &mut Client, of: &SourceGroup) -> Result<BTreeMap<(String, i32), i64>, Error> {
+fn offsets(client: &mut Client, of: &SourceGroup) -> Result<SortedMap<(String, i32), i64>, Error> {
     Ok(if of.offsets.is_empty() {
-        BTreeMap::new()
+        SortedMap::new()
     } else if of.is_share {
         share::starts(client, &of.name, None)?
             .into_iter()

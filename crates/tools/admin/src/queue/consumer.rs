@@ -3,12 +3,11 @@
 //! Each poll asks one leader, in turn, and acquires no more records than the caller wants (KIP-1206). A record is
 //! acknowledged only when the caller says so. Closing a session releases all others.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::Result;
 use chronik_records::batch::{Record, TimestampType};
-use chronik_types::{ErrorCode, NodeId, Offset, PartitionIndex, TopicId};
+use chronik_types::{ErrorCode, NodeId, Offset, PartitionIndex, SortedMap, SortedSet, TopicId};
 use chronik_wire::messages::share_acknowledge_request::{
     AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
 };
@@ -59,7 +58,7 @@ pub struct Acquired {
     until: i64,
 }
 
-type Partitions = BTreeSet<(TopicId, i32)>;
+type Partitions = SortedSet<(TopicId, i32)>;
 
 #[derive(Default)]
 struct Session {
@@ -79,8 +78,8 @@ struct Member {
     membership: Membership,
     topics: Vec<Topic>,
     /// The assigned partitions by leader; `None` if the metadata must be fetched again.
-    leaders: Option<BTreeMap<NodeId, Partitions>>,
-    sessions: BTreeMap<NodeId, Session>,
+    leaders: Option<SortedMap<NodeId, Partitions>>,
+    sessions: SortedMap<NodeId, Session>,
     polls: usize,
     /// The number of polls since the last one with records.
     empty_polls: usize,
@@ -96,7 +95,7 @@ impl ShareConsumer {
             membership: Membership::new(group, topics),
             topics: topics.iter().map(|topic| client.topic(topic, false)).collect::<Result<_, _>>()?,
             leaders: None,
-            sessions: BTreeMap::new(),
+            sessions: SortedMap::new(),
             polls: 0,
             empty_polls: 0,
         };
@@ -206,8 +205,8 @@ impl Member {
 
     /// Groups the assigned partitions by leader, and closes the sessions with other brokers. Also returns whether all
     /// partitions have a leader.
-    fn find_leaders(&mut self, client: &mut Client) -> Result<(BTreeMap<NodeId, Partitions>, bool), Error> {
-        let mut leaders: BTreeMap<NodeId, Partitions> = BTreeMap::new();
+    fn find_leaders(&mut self, client: &mut Client) -> Result<(SortedMap<NodeId, Partitions>, bool), Error> {
+        let mut leaders: SortedMap<NodeId, Partitions> = SortedMap::new();
         for topic in &mut self.topics {
             *topic = client.topic_now(&topic.name, false)?;
             for partition in &topic.partitions {
@@ -219,7 +218,7 @@ impl Member {
         }
         self.close_sessions(client, |node| !leaders.contains_key(&node));
         let is_complete =
-            leaders.values().map(BTreeSet::len).sum::<usize>() == self.membership.assigned.len();
+            leaders.values().map(SortedSet::len).sum::<usize>() == self.membership.assigned.len();
         Ok((leaders, is_complete))
     }
 
@@ -284,7 +283,7 @@ impl Session {
     /// Returns a request that makes `wanted` the partitions of the session.
     fn request_for(&self, wanted: &Partitions) -> ShareFetchRequest {
         let by_topic = |these: &Partitions, without: &Partitions| {
-            let mut topics: BTreeMap<TopicId, Vec<PartitionIndex>> = BTreeMap::new();
+            let mut topics: SortedMap<TopicId, Vec<PartitionIndex>> = SortedMap::new();
             for (topic, partition) in these.difference(without) {
                 topics.entry(*topic).or_default().push(PartitionIndex(*partition));
             }

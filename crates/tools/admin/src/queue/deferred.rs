@@ -2,12 +2,10 @@
 //!
 //! Only the leaders know them, and only from the group's first fetch on.
 
-use std::collections::BTreeMap;
-
 use anyhow::{Result, ensure};
 use chronik_calls::share::{self, Key, Paused, Status};
 use chronik_calls::{AlterWaitingRecords, Call, CountWaitingRecords, ListWaitingRecords};
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedMap};
 
 use crate::group::{self, Kind};
 use crate::schedule::Action;
@@ -59,8 +57,8 @@ impl Deferred {
     }
 
     /// Returns what `brokers` know of all groups. Those that do not answer are passed over.
-    pub(crate) fn by_group(client: &mut Client, brokers: &[NodeId]) -> BTreeMap<String, Deferred> {
-        let mut groups: BTreeMap<String, Deferred> = BTreeMap::new();
+    pub(crate) fn by_group(client: &mut Client, brokers: &[NodeId]) -> SortedMap<String, Deferred> {
+        let mut groups: SortedMap<String, Deferred> = SortedMap::new();
         for status in brokers.iter().flat_map(|broker| ask(client, *broker, None).unwrap_or_default()) {
             groups.entry(status.group.clone()).or_default().partitions.push(status);
         }

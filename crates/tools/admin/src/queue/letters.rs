@@ -3,11 +3,11 @@
 //! Several groups may use one dead-letter topic; a header names the group. The progress of redrives is stored as the
 //! start offsets of a second share group, because those never expire, while committed offsets do.
 
-use std::collections::BTreeMap;
 use std::fmt;
 
 use anyhow::Result;
 use chronik_records::batch::Record;
+use chronik_types::SortedMap;
 
 use crate::group::{Offsets, share};
 use crate::records::{From, Position, Span, fetch_one, positions};
@@ -137,7 +137,7 @@ impl Letters {
 
     /// Stores that the letters before `position` need not be put back again.
     pub(super) fn store(&self, client: &mut Client, position: Position) -> Result<(), Error> {
-        let offsets = BTreeMap::from([((self.topic.name.clone(), position.partition), position.next)]);
+        let offsets = SortedMap::from([((self.topic.name.clone(), position.partition), position.next)]);
         share::alter(client, &self.progress_group, &offsets)
     }
 }

@@ -2,10 +2,9 @@
 //!
 //! Heartbeats are sent between fetches. A member that has missed its session timeout joins again.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use chronik_types::{ErrorCode, Name, NodeId, TopicId, uuid_to_text};
+use chronik_types::{ErrorCode, Name, NodeId, SortedSet, TopicId, uuid_to_text};
 use chronik_wire::messages::ShareGroupHeartbeatRequest;
 use uuid::Uuid;
 
@@ -20,7 +19,7 @@ const UNASSIGNED_INTERVAL: Duration = Duration::from_millis(250);
 pub(super) struct Membership {
     pub group: Name,
     pub id: Name,
-    pub assigned: BTreeSet<(TopicId, i32)>,
+    pub assigned: SortedSet<(TopicId, i32)>,
     topics: Vec<Name>,
     epoch: i32,
     coordinator: Option<NodeId>,
@@ -32,7 +31,7 @@ impl Membership {
         Membership {
             group: group.into(),
             id: uuid_to_text(Uuid::from_u128(platform::random())).into(),
-            assigned: BTreeSet::new(),
+            assigned: SortedSet::new(),
             topics: topics.iter().map(|topic| topic.as_str().into()).collect(),
             epoch: JOIN,
             coordinator: None,

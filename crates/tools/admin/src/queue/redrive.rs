@@ -6,12 +6,10 @@
 //! Whoever may write to the dead-letter topic can imitate a letter's headers. So a redrive takes the letters of one
 //! [`Author`], and writes only to topics that the group reads.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use anyhow::{Context, Result};
 use chronik_records::batch::{Codec, Compression, NewRecord};
-use chronik_types::ErrorCode;
 use chronik_types::share::GENERATED_KEY_HEADER;
+use chronik_types::{ErrorCode, SortedMap, SortedSet};
 
 use super::letters::{Author, Letters, Origin};
 use super::source::{Owned, Source, look_up};
@@ -59,10 +57,10 @@ pub struct Redrive {
     /// The partitions that the group reads.
     partitions: Starts,
     /// A letter can be written twice when the leader changes.
-    seen: BTreeSet<Origin>,
+    seen: SortedSet<Origin>,
     /// `None` for a topic that no longer exists.
-    topics: BTreeMap<String, Option<Topic>>,
-    writers: BTreeMap<String, Writer>,
+    topics: SortedMap<String, Option<Topic>>,
+    writers: SortedMap<String, Writer>,
 }
 
 /// Writes batches that fit the topic's limit.
@@ -158,12 +156,12 @@ impl Redrive {
     fn look_up<'a>(
         &mut self,
         origins: impl Iterator<Item = &'a Origin>,
-    ) -> Result<BTreeMap<(String, i32), BTreeMap<i64, Source>>> {
-        let mut wanted: BTreeMap<(String, i32), BTreeSet<i64>> = BTreeMap::new();
+    ) -> Result<SortedMap<(String, i32), SortedMap<i64, Source>>> {
+        let mut wanted: SortedMap<(String, i32), SortedSet<i64>> = SortedMap::new();
         for origin in origins {
             wanted.entry((origin.topic.clone(), origin.partition)).or_default().insert(origin.offset);
         }
-        let mut found = BTreeMap::new();
+        let mut found = SortedMap::new();
         for ((name, partition), offsets) in wanted {
             // A topic that the client may not describe is missing from the group's partitions too. That must be an
             // error, or its letters would be passed over.

@@ -1,10 +1,8 @@
 //! Looks up the records that dead letters stand for, in their own topic.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use anyhow::{Result, bail};
 use chronik_records::batch::Record;
-use chronik_types::Millis;
+use chronik_types::{Millis, SortedMap, SortedSet};
 
 use crate::group::Offsets;
 use crate::records::{From, Span, fetch_one, positions};
@@ -63,10 +61,10 @@ pub(super) fn look_up(
     client: &mut Client,
     topic: &Topic,
     partition: i32,
-    offsets: &BTreeSet<i64>,
-) -> Result<BTreeMap<i64, Source>> {
+    offsets: &SortedSet<i64>,
+) -> Result<SortedMap<i64, Source>> {
     let span = Span { from: From::Beginning, until: None, committed: &Offsets::new() };
-    let mut found = BTreeMap::new();
+    let mut found = SortedMap::new();
     for mut position in positions(client, topic, &[partition], &span, Isolation::ReadUncommitted)? {
         while let Some(next) = offsets.range(position.next..).next().filter(|next| **next < position.end) {
             position.next = *next;

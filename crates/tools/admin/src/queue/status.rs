@@ -3,11 +3,10 @@
 //! The group's coordinator knows start offsets and lag. The leaders know what is in flight, but only Chronik's tell.
 //! Dead letters are counted with ordinary fetches. What a broker does not tell, or the client may not read, is `None`.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::Result;
-use chronik_types::Millis;
+use chronik_types::{Millis, SortedMap, SortedSet};
 
 use super::Deferred;
 use super::letters::{Author, Letters, dead_letter_topic};
@@ -123,7 +122,7 @@ pub fn status(client: &mut Client, group: &str) -> Result<Status, Error> {
     let blocked = share::blocked(&live);
     let ends = client.end_offsets(&wanted)?;
     let (dead, letters) = count_dead(client, group)
-        .unwrap_or_else(|error| (Dead::Unknown(format_error(&error)), BTreeMap::new()));
+        .unwrap_or_else(|error| (Dead::Unknown(format_error(&error)), SortedMap::new()));
     let mut rows = Vec::new();
     for (key, stored) in stored {
         let live = live.remove(&key).unwrap_or_default();
@@ -159,22 +158,24 @@ fn counts(stored: &Start, live: &Start) -> Counts {
     }
 }
 
-type ByPartition = BTreeMap<(String, i32), i64>;
+type ByPartition = SortedMap<(String, i32), i64>;
 
 /// Counts the dead letters that a redrive would handle, by their source partition.
 fn count_dead(client: &mut Client, group: &str) -> Result<(Dead, ByPartition)> {
-    let Some(name) = dead_letter_topic(client, group)? else { return Ok((Dead::Discarded, BTreeMap::new())) };
+    let Some(name) = dead_letter_topic(client, group)? else {
+        return Ok((Dead::Discarded, SortedMap::new()));
+    };
     let topic = client.topic_now(&name, false)?;
     let mut letters = Letters::open(client, group, topic, Author::Broker)?;
     let deadline = platform::elapsed() + READ_TIME;
-    let mut origins = BTreeSet::new();
+    let mut origins = SortedSet::new();
     for _ in (0..COUNT_FETCHES_MAX).take_while(|_| platform::elapsed() < deadline) {
         letters.read(client, |origin, _, _| {
             origins.insert(origin);
             true
         })?;
     }
-    let mut counts = BTreeMap::new();
+    let mut counts = SortedMap::new();
     for origin in origins {
         *counts.entry((origin.topic, origin.partition)).or_default() += 1;
     }

@@ -1,6 +1,5 @@
 //! Reads and writes the catalog of tiered storage in `__remote_log_metadata`.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -9,7 +8,7 @@ use chronik_tier::bucket::StoreId;
 use chronik_tier::{
     Catalog, METADATA_TOPIC, PartitionId, Record, RemoteSegment, Segments, metadata_partition,
 };
-use chronik_types::{PartitionIndex, TopicId};
+use chronik_types::{PartitionIndex, SortedMap, TopicId};
 
 use super::{Sender, SenderOptions, read_to_end};
 use crate::{Client, Error};
@@ -29,7 +28,7 @@ pub(crate) const SENDING: SenderOptions = SenderOptions {
 pub struct CatalogReader {
     catalog: Catalog,
     /// The offset to read next in each partition.
-    next: BTreeMap<i32, i64>,
+    next: SortedMap<i32, i64>,
 }
 
 impl CatalogReader {

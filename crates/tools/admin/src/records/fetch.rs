@@ -1,6 +1,5 @@
 //! Fetches records for a tool, which keeps its own position in each partition.
 
-use std::collections::BTreeSet;
 use std::ops::{ControlFlow, Deref};
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +9,7 @@ use bytes::Bytes;
 use chronik_client::fetch::Read;
 use chronik_client::topic_client::Retry;
 use chronik_records::batch::{BatchError, Entry, Header, Record, TimestampType};
-use chronik_types::{ErrorCode, Millis, Offset, PartitionIndex};
+use chronik_types::{ErrorCode, Millis, Offset, PartitionIndex, SortedSet};
 
 use super::position::Position;
 use crate::visitor::{self, Visitor};
@@ -129,7 +128,7 @@ impl Fetched {
     }
 
     /// Returns the offsets of the transaction markers.
-    pub(crate) fn markers(&self) -> BTreeSet<i64> {
+    pub(crate) fn markers(&self) -> SortedSet<i64> {
         let is_marker =
             |entry: &Entry<'_>| matches!(entry, Entry::Batch(batch) if batch.header().is_control());
         self.entries().filter(is_marker).map(|entry| entry.stored_offset().0).collect()

@@ -3,10 +3,9 @@
 //! A transaction ends with its producer's next marker, which is usually in the same fetch. If it is not, and the record
 //! is below the last stable offset, a second fetch with `read_committed` lists the aborted transactions.
 
-use std::collections::BTreeMap;
-
 use anyhow::Result;
 use chronik_records::batch::{Batch, EndTxnMarker, Entry, Header, Records};
+use chronik_types::SortedMap;
 
 use super::{Fetched, Position, fetch_one};
 use crate::{Client, Isolation, Topic};
@@ -25,7 +24,7 @@ pub enum Outcome {
 #[derive(Default)]
 pub struct Outcomes {
     /// Whether each marker aborts, by producer id and offset.
-    markers: BTreeMap<(i64, i64), bool>,
+    markers: SortedMap<(i64, i64), bool>,
     /// The (producer id, first offset) of aborted transactions.
     aborted: Vec<(i64, i64)>,
     last_stable: i64,
@@ -61,7 +60,7 @@ impl Outcomes {
         let mut outcomes =
             Outcomes { last_stable: fetched.last_stable.0, reaches_end, ..Outcomes::default() };
         // The first offset of each producer's transaction, until its marker is seen.
-        let mut unfinished = BTreeMap::new();
+        let mut unfinished = SortedMap::new();
         for entry in fetched.entries() {
             let Entry::Batch(batch) = entry else { continue };
             let header = batch.header();

@@ -3,13 +3,13 @@
 //! The interpreter's own function compiles its pattern at every call, however long that takes. Here a pattern is a
 //! constant that is compiled once, within the limits of [`Pattern`], and matching takes one step for each byte.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::{Result, anyhow, ensure};
 use cel::Context;
 use cel::extractors::This;
 use chronik_config::re2::Pattern;
+use chronik_types::SortedMap;
 use parking_lot::Mutex;
 
 pub(super) const MATCHES: &str = "matches";
@@ -17,7 +17,7 @@ const PATTERNS_MAX: usize = 4;
 
 /// The patterns of one expression, by their text. One that has exceeded its memory is `None` from then on.
 #[derive(Clone, Default)]
-pub(super) struct Patterns(Arc<Mutex<BTreeMap<String, Option<Pattern>>>>);
+pub(super) struct Patterns(Arc<Mutex<SortedMap<String, Option<Pattern>>>>);
 
 impl Patterns {
     pub(super) fn add(&self, text: &str) -> Result<()> {

@@ -2,13 +2,11 @@
 //!
 //! With acks=all the producer is idempotent, so a batch that is sent again is stored once and in order.
 
-use std::collections::BTreeMap;
-
 use chronik_client::produce::{Acks, Producer};
 use chronik_client::route::TopicRef;
 use chronik_client::topic_client::Retry;
 use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
-use chronik_types::{Name, PartitionIndex};
+use chronik_types::{Name, PartitionIndex, SortedMap};
 
 use crate::{Client, Error, Topic, note};
 
@@ -39,8 +37,8 @@ pub struct Sender {
     retry: Retry,
     /// `None` unless all in-sync replicas acknowledge.
     producer: Option<Producer>,
-    open: BTreeMap<PartitionIndex, BatchBuilder>,
-    pub written: BTreeMap<i32, Written>,
+    open: SortedMap<PartitionIndex, BatchBuilder>,
+    pub written: SortedMap<i32, Written>,
 }
 
 impl Sender {
@@ -62,7 +60,15 @@ impl Sender {
         let open = || client.block_on(Producer::open(client.topics.clone(), contact, None, retry));
         let producer = (options.acks == -1).then(open).transpose();
         let producer = producer.map_err(|error| client.explain("get a producer id", error).advertised())?;
-        Ok(Self { client, topic, options, retry, producer, open: BTreeMap::new(), written: BTreeMap::new() })
+        Ok(Self {
+            client,
+            topic,
+            options,
+            retry,
+            producer,
+            open: SortedMap::new(),
+            written: SortedMap::new(),
+        })
     }
 
     pub fn topic(&self) -> &Topic {

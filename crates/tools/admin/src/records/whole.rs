@@ -1,6 +1,5 @@
 //! Reads a small topic up to its present end, for callers that fold its records.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -8,7 +7,7 @@ use chronik_client::fetch::Read;
 use chronik_client::follow::Event;
 use chronik_client::route::TopicRef;
 use chronik_records::batch::Record;
-use chronik_types::{Offset, PartitionIndex};
+use chronik_types::{Offset, PartitionIndex, SortedMap};
 
 use super::{Fetched, From, Span, positions};
 use crate::committed::Offsets;
@@ -24,12 +23,12 @@ const READ: Read = Read { bytes_max: 4 << 20, wait: Duration::from_millis(500), 
 pub fn read_to_end(
     client: &mut Client,
     topic: &Topic,
-    next: &mut BTreeMap<i32, i64>,
+    next: &mut SortedMap<i32, i64>,
     mut each: impl FnMut(&Record<'_>) -> Result<()>,
 ) -> Result<()> {
     let indexes: Vec<i32> = topic.partitions.iter().map(|partition| partition.index).collect();
     let span = Span { from: From::Beginning, until: None, committed: &Offsets::new() };
-    let mut behind = BTreeMap::new();
+    let mut behind = SortedMap::new();
     for mut position in positions(client, topic, &indexes, &span, Isolation::ReadUncommitted)? {
         position.next = position.next.max(next.get(&position.partition).copied().unwrap_or(0));
         behind

@@ -1,8 +1,6 @@
 //! DescribeConfigs (32) and IncrementalAlterConfigs (44): the settings of topics, groups and brokers.
 
-use std::collections::BTreeMap;
-
-use chronik_types::{ErrorCode, Name, NodeId};
+use chronik_types::{ErrorCode, Name, NodeId, SortedMap};
 use chronik_wire::messages::describe_configs_request::DescribeConfigsResource;
 use chronik_wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use chronik_wire::messages::{
@@ -113,7 +111,7 @@ pub struct Setting {
 /// Config changes for one resource: each key with its new value, or `None` to delete the override.
 pub type Changes = Vec<(String, Option<String>)>;
 
-type Values = BTreeMap<String, String>;
+type Values = SortedMap<String, String>;
 
 impl Client {
     /// Returns all effective configs of a resource.

@@ -1,10 +1,9 @@
 //! DescribeLogDirs (35): a broker's log directories, their free space, and the size of each replica in them.
 //! AlterReplicaLogDirs (34): moves replicas between them.
 
-use std::collections::BTreeMap;
-
 use chronik_calls::DescribeStorage;
 pub use chronik_calls::storage::BrokerProblem;
+use chronik_types::SortedMap;
 use chronik_types::{ErrorCode, NodeId, PartitionIndex};
 use chronik_wire::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use chronik_wire::messages::describe_log_dirs_request::DescribableLogDirTopic;
@@ -19,7 +18,7 @@ const ALTER_VERSION_MAX: i16 = 2;
 const FREE_BYTES_MIN: u64 = 1 << 20;
 
 /// The names of the partitions whose replicas a broker cannot serve, by what it gives as reason and remedy.
-pub type Unserved = BTreeMap<String, Vec<String>>;
+pub type Unserved = SortedMap<String, Vec<String>>;
 
 /// A broker's log directories, without their replicas, and what only a Chronik broker reports with them.
 #[derive(Debug, Clone, Default)]

@@ -1,11 +1,9 @@
 //! The cluster's metadata: its brokers, topics, and the leader of each partition.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use chronik_client::route::{PartitionRef, TopicRef};
 use chronik_client::topic_client::NAMED_MAX;
 use chronik_metadata::cluster::META_TOPIC;
-use chronik_types::{ErrorCode, NodeId, PartitionIndex, TopicId};
+use chronik_types::{ErrorCode, NodeId, PartitionIndex, SortedMap, SortedSet, TopicId};
 use chronik_wire::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 
 use super::{Client, Error, NewTopic};
@@ -126,10 +124,10 @@ impl Client {
     /// # Errors
     /// A topic does not exist, or the client may not describe it.
     pub fn existing_topics(&mut self, names: &[&str]) -> Result<Vec<Topic>, Error> {
-        let distinct: Vec<&str> = names.iter().copied().collect::<BTreeSet<_>>().into_iter().collect();
+        let distinct: Vec<&str> = names.iter().copied().collect::<SortedSet<_>>().into_iter().collect();
         self.retry(|client| {
             let topics = client.topics_named(&distinct)?;
-            let topics: BTreeMap<&str, &Topic> = topics.iter().map(|topic| (&*topic.name, topic)).collect();
+            let topics: SortedMap<&str, &Topic> = topics.iter().map(|topic| (&*topic.name, topic)).collect();
             let find = |name: &&str| match topics.get(name) {
                 Some(topic) if topic.error != ErrorCode::UnknownTopicOrPartition => {
                     Error::check(format!("topic {name}"), topic.error, None).map(|()| (*topic).clone())

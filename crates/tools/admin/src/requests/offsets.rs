@@ -1,16 +1,14 @@
 //! ListOffsets: a partition's start and end offsets, and the offset for a timestamp.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use chronik_client::offsets::{EARLIEST, EARLIEST_LOCAL, LATEST, Lookup};
 use chronik_client::route::TopicRef;
 use chronik_client::topic_client::Retry;
-use chronik_types::{NodeId, PartitionIndex};
+use chronik_types::{NodeId, PartitionIndex, SortedMap, SortedSet};
 
 use super::{Client, Error, Topic, Wanted, led_partitions};
 
 /// Offsets by topic and partition. `None` if no record has a timestamp at or after the requested one.
-pub type FoundOffsets = BTreeMap<(String, i32), Option<i64>>;
+pub type FoundOffsets = SortedMap<(String, i32), Option<i64>>;
 
 /// A position in a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -80,7 +78,7 @@ impl Client {
     ///
     /// # Errors
     /// The cluster does not respond.
-    pub fn end_offsets(&mut self, wanted: &Wanted) -> Result<BTreeMap<(String, i32), i64>, Error> {
+    pub fn end_offsets(&mut self, wanted: &Wanted) -> Result<SortedMap<(String, i32), i64>, Error> {
         self.offsets_at(wanted, At::End)
     }
 
@@ -88,7 +86,7 @@ impl Client {
     ///
     /// # Errors
     /// As [`Client::end_offsets`].
-    pub fn offsets_at(&mut self, wanted: &Wanted, at: At) -> Result<BTreeMap<(String, i32), i64>, Error> {
+    pub fn offsets_at(&mut self, wanted: &Wanted, at: At) -> Result<SortedMap<(String, i32), i64>, Error> {
         let found = self.look_up(wanted, at, false)?;
         Ok(found.into_iter().filter_map(|(partition, offset)| Some((partition, offset?))).collect())
     }
@@ -103,7 +101,7 @@ impl Client {
     }
 
     /// Returns every partition of those of the named topics that exist and may be described.
-    pub(crate) fn partitions_of(&mut self, names: BTreeSet<&str>) -> Result<Vec<(String, i32)>, Error> {
+    pub(crate) fn partitions_of(&mut self, names: SortedSet<&str>) -> Result<Vec<(String, i32)>, Error> {
         let names: Vec<&str> = names.into_iter().collect();
         let topics = self.retry(|client| client.topics_named(&names))?;
         let each = topics
@@ -113,7 +111,7 @@ impl Client {
     }
 
     /// Groups partitions by leader, omitting those that have none or do not exist.
-    pub(crate) fn leaders_of(&mut self, wanted: &Wanted) -> Result<BTreeMap<NodeId, Wanted>, Error> {
+    pub(crate) fn leaders_of(&mut self, wanted: &Wanted) -> Result<SortedMap<NodeId, Wanted>, Error> {
         let mut topics = self.topics_of(wanted)?;
         for topic in &mut topics {
             let mut indexes = wanted.get(&topic.name).cloned().unwrap_or_default();

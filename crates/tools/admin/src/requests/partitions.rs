@@ -1,12 +1,10 @@
 //! DescribeProducers (61), WriteTxnMarkers (27) and DeleteRecords (21): an administrator's requests to the leaders of
 //! partitions.
 
-use std::collections::BTreeMap;
-
 use chronik_client::peers::Purpose;
 use chronik_client::topic_client::{Attempt, Led};
 use chronik_records::batch::EndTxnMarker;
-use chronik_types::{ErrorCode, NodeId, Offset, PartitionIndex, ProducerEpoch};
+use chronik_types::{ErrorCode, NodeId, Offset, PartitionIndex, ProducerEpoch, SortedMap};
 use chronik_wire::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use chronik_wire::messages::describe_producers_request::TopicRequest;
 use chronik_wire::messages::describe_producers_response::ProducerState;
@@ -107,7 +105,7 @@ impl Client {
     ///
     /// # Errors
     /// A partition does not exist, or its leader cannot be reached or refuses the request.
-    pub fn delete_records(&mut self, topic: &Topic, starts: &BTreeMap<i32, Offset>) -> Result<(), Error> {
+    pub fn delete_records(&mut self, topic: &Topic, starts: &SortedMap<i32, Offset>) -> Result<(), Error> {
         const PARTITIONS_MAX: usize = 1000;
         let indexes: Vec<i32> = starts.keys().copied().collect();
         indexes.chunks(PARTITIONS_MAX).try_for_each(|part| self.delete_at_once(topic, part, starts))
@@ -117,7 +115,7 @@ impl Client {
         &mut self,
         topic: &Topic,
         part: &[i32],
-        starts: &BTreeMap<i32, Offset>,
+        starts: &SortedMap<i32, Offset>,
     ) -> Result<(), Error> {
         let partitions = topic.refs(part.iter().copied())?;
         let call = |led: &Led| -> Attempt<()> {
@@ -134,7 +132,7 @@ impl Client {
             let response = led.channel.request(2, self.topics.request_timeout, request);
             Box::pin(async move {
                 let answers = response.await?.topics.into_iter().flat_map(|topic| topic.partitions);
-                let codes: BTreeMap<_, _> =
+                let codes: SortedMap<_, _> =
                     answers.map(|one| (one.partition_index, one.error_code)).collect();
                 let code = |index| codes.get(index).copied().unwrap_or(ErrorCode::UnknownServerError);
                 Ok(indexes.iter().map(|index| chronik_client::Error::check(code(index), None)).collect())

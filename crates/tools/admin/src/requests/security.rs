@@ -5,7 +5,6 @@
 //! `sasl.oauthbearer.*`, `sasl.login.*` and `ssl.*` are used, and for the schema registry `schema.registry.url`,
 //! `schema.registry.ssl.*` and `basic.auth.user.info`. Keys meant for other clients are ignored.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::sync::Arc;
 
@@ -18,6 +17,7 @@ use chronik_net::own_token::OwnToken;
 use chronik_net::properties;
 use chronik_security::sasl::JaasEntry;
 use chronik_security::sasl::kerberos::Name;
+use chronik_types::SortedMap;
 
 /// A client's SASL and TLS settings.
 #[derive(Clone)]
@@ -31,7 +31,7 @@ pub struct Security {
     /// The Kerberos principal of the node in this process, which is reached without a host name.
     pub local_service: Option<String>,
     /// The settings for the schema registry, some of which are passwords.
-    registry: BTreeMap<String, Secret>,
+    registry: SortedMap<String, Secret>,
     /// The stores, and the token or tickets, each fetched at the first login that needs it.
     pub(super) identity: Arc<Identity>,
 }
@@ -43,7 +43,7 @@ impl std::fmt::Debug for Security {
 }
 
 /// Picks the settings for the schema registry. If there are `schema.registry.ssl.*` keys, they replace all `ssl.*`.
-fn of_registry(properties: &BTreeMap<String, String>) -> BTreeMap<String, Secret> {
+fn of_registry(properties: &SortedMap<String, String>) -> SortedMap<String, Secret> {
     const OWN: &str = "schema.registry.";
     let has_own_tls = properties.keys().any(|key| key.starts_with("schema.registry.ssl."));
     let picked = properties.iter().filter_map(|(key, value)| {
@@ -89,7 +89,7 @@ impl Security {
     }
 
     /// Returns `schema.registry.url`, `basic.auth.user.info`, and the `ssl.*` settings for the registry.
-    pub fn registry_settings(&self) -> BTreeMap<String, String> {
+    pub fn registry_settings(&self) -> SortedMap<String, String> {
         self.registry.iter().map(|(key, value)| (key.clone(), value.reveal().to_owned())).collect()
     }
 
@@ -97,7 +97,7 @@ impl Security {
     ///
     /// # Errors
     /// A store cannot be read, or a required setting is missing.
-    pub fn of(properties: &BTreeMap<String, String>) -> Result<Security> {
+    pub fn of(properties: &SortedMap<String, String>) -> Result<Security> {
         let servers = properties.get("bootstrap.servers").map_or("", String::as_str);
         let servers = servers.split(',').filter(|server| !server.trim().is_empty());
         let bootstrap =
@@ -124,7 +124,7 @@ impl Security {
             protocol,
             listener,
             local_service: None,
-            registry: BTreeMap::new(),
+            registry: SortedMap::new(),
             identity,
         })
     }
@@ -142,7 +142,7 @@ impl Security {
         let [user, password] = [user, password].map(|text| text.replace('\\', "\\\\").replace('"', "\\\""));
         let module = "org.apache.kafka.common.security.scram.ScramLoginModule";
         let jaas = format!("{module} required username=\"{user}\" password=\"{password}\";");
-        let properties = BTreeMap::from([("sasl.jaas.config", jaas.as_str())]);
+        let properties = SortedMap::from([("sasl.jaas.config", jaas.as_str())]);
         let sasl = ListenerSecurity::of_client(&properties, self.protocol, mechanism).sasl;
         Security::of_listener(ListenerSecurity { sasl, ..(*self.listener).clone() })
     }

@@ -1,13 +1,11 @@
 //! The calls that read and change [`chronik_config::stored`] state.
 
-use std::collections::BTreeMap;
-
 use chronik_calls::{
     Call, ClearTableOrigin, ConfirmRecovery, CreateRestoredTopic, DescribeClusterState, DescribeRecovery,
     DescribeTopicState, ExcludeFromRecovery, RaiseProducerIdMin, Recovery, SetTableOrigin, SetTopicRecall,
 };
 use chronik_config::stored::{ProducerIdMin, RecalledTopics, Stored, TableOrigin};
-use chronik_types::{ErrorCode, NodeId, TopicId};
+use chronik_types::{ErrorCode, NodeId, SortedMap, TopicId};
 
 use super::{Client, Error, NewTopic};
 
@@ -15,7 +13,7 @@ use super::{Client, Error, NewTopic};
 const TOPICS_MAX: usize = 1000;
 
 /// Encoded state by its key, for [`Stored::of`].
-type Values = BTreeMap<String, String>;
+type Values = SortedMap<String, String>;
 
 impl Client {
     /// Returns one kind of a topic's stored state, if the topic exists and has it.

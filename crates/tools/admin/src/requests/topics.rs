@@ -1,8 +1,6 @@
 //! CreateTopics (19), DeleteTopics (20) and CreatePartitions (37).
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use chronik_types::{ErrorCode, TopicId};
+use chronik_types::{ErrorCode, SortedMap, SortedSet, TopicId};
 use chronik_wire::messages::create_partitions_request::CreatePartitionsTopic;
 use chronik_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use chronik_wire::messages::delete_topics_request::DeleteTopicState;
@@ -77,7 +75,7 @@ impl Client {
     ///
     /// # Errors
     /// No broker answers, or the cluster refuses the request.
-    pub fn topic_defaults(&mut self, name: &str) -> Result<BTreeMap<String, String>, Error> {
+    pub fn topic_defaults(&mut self, name: &str) -> Result<SortedMap<String, String>, Error> {
         let topic = CreatableTopic {
             name: name.into(),
             num_partitions: 1,
@@ -90,7 +88,7 @@ impl Client {
             let answer =
                 client.call_any(CREATE_VERSION_MAX, |_| request.clone())?.topics.pop().unwrap_or_default();
             if answer.error_code == ErrorCode::PolicyViolation {
-                return Ok(BTreeMap::new());
+                return Ok(SortedMap::new());
             }
             Error::check("the defaults of topics", answer.error_code, answer.error_message.as_deref())?;
             let configs = answer.configs.into_iter().flatten();
@@ -121,7 +119,7 @@ impl Client {
     ///
     /// # Errors
     /// No broker answers.
-    pub fn delete_topics(&mut self, names: &[&str]) -> Result<BTreeSet<String>, Error> {
+    pub fn delete_topics(&mut self, names: &[&str]) -> Result<SortedSet<String>, Error> {
         let results = self.send_deletion(names)?.responses.into_iter();
         let deleted = results.filter(|result| result.error_code.is_none());
         Ok(deleted.filter_map(|result| Some(result.name?.to_string())).collect())

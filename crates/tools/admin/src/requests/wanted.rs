@@ -1,18 +1,16 @@
 //! The partitions that a request names, and how many of them go into one request.
 
-use std::collections::BTreeMap;
-
 use chronik_client::topic_client::NAMED_MAX;
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedMap};
 
 use super::Topic;
 
 /// The requested partitions, by topic.
-pub type Wanted = BTreeMap<String, Vec<i32>>;
+pub type Wanted = SortedMap<String, Vec<i32>>;
 
 /// Groups partitions by topic, each in the given order.
 pub fn by_topic<'a>(partitions: impl IntoIterator<Item = (&'a str, i32)>) -> Wanted {
-    let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
+    let mut topics: SortedMap<&str, Vec<i32>> = SortedMap::new();
     for (topic, index) in partitions {
         topics.entry(topic).or_default().push(index);
     }
@@ -27,8 +25,8 @@ pub fn in_requests(wanted: &Wanted) -> impl Iterator<Item = Wanted> {
 }
 
 /// Returns the partitions of `topics` that each broker leads.
-pub fn led_partitions(topics: &[Topic]) -> BTreeMap<NodeId, Wanted> {
-    let mut led: BTreeMap<NodeId, Vec<(&str, i32)>> = BTreeMap::new();
+pub fn led_partitions(topics: &[Topic]) -> SortedMap<NodeId, Wanted> {
+    let mut led: SortedMap<NodeId, Vec<(&str, i32)>> = SortedMap::new();
     for topic in topics {
         for partition in &topic.partitions {
             if let Some(leader) = partition.leader {

@@ -1,7 +1,5 @@
 //! Reads what a bucket holds of one cluster: its saved state, and one lineage of each partition's manifests.
 
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use anyhow::{Context, Result, bail};
@@ -9,7 +7,8 @@ use chronik_config::RegistryConfig;
 use chronik_tier::bucket::{Bucket, Error, Listed};
 use chronik_tier::restore::{self, Id, Restorable, Saved, SavedSchemas, SavedTopic};
 use chronik_tier::{PartitionId, RemoteSegment, SegmentId};
-use chronik_types::{Millis, Offset, PartitionIndex, TopicId};
+use chronik_types::sorted::Entry;
+use chronik_types::{Millis, Offset, PartitionIndex, SortedMap, SortedSet, TopicId};
 use futures_util::{StreamExt, stream};
 
 use super::{READS_MAX, Selection, Warnings};
@@ -17,16 +16,16 @@ use crate::text::{counted, named, time};
 use crate::tier::ENABLE_KEY;
 
 /// The complete segments under one prefix.
-type Listing = BTreeMap<TopicId, Vec<Listed>>;
+type Listing = SortedMap<TopicId, Vec<Listed>>;
 
 /// A topic to restore.
 pub struct SourceTopic {
     pub id: TopicId,
     pub saved: SavedTopic,
     /// The partitions that have records or do not begin at 0.
-    pub partitions: BTreeMap<i32, Restorable>,
+    pub partitions: SortedMap<i32, Restorable>,
     /// Its own id, and those of the topics that it was restored from.
-    pub origins: BTreeSet<TopicId>,
+    pub origins: SortedSet<TopicId>,
 }
 
 /// What is to be restored.
@@ -34,9 +33,9 @@ pub struct Contents {
     pub prefix: Arc<str>,
     /// `None` if the segments are all there is.
     pub saved: Option<Saved>,
-    pub topics: BTreeMap<String, SourceTopic>,
+    pub topics: SortedMap<String, SourceTopic>,
     /// The topics of any cluster that have segments or are saved as tiered.
-    pub live: BTreeSet<TopicId>,
+    pub live: SortedSet<TopicId>,
     /// `None` if the cluster had no registry, or it is left out.
     pub registry: Option<SourceRegistry>,
 }
@@ -52,15 +51,15 @@ pub struct SourceRegistry {
 pub(super) struct Reader {
     bucket: Bucket,
     /// Merged over all passes, so that a listing that misses an object cannot turn back time.
-    clusters: BTreeMap<String, Saved>,
+    clusters: SortedMap<String, Saved>,
     /// The cluster that the first pass chose.
     chosen: Option<String>,
-    manifests: BTreeMap<SegmentId, RemoteSegment>,
+    manifests: SortedMap<SegmentId, RemoteSegment>,
 }
 
 impl Reader {
     pub(super) fn new(bucket: Bucket) -> Reader {
-        Reader { bucket, clusters: BTreeMap::new(), chosen: None, manifests: BTreeMap::new() }
+        Reader { bucket, clusters: SortedMap::new(), chosen: None, manifests: SortedMap::new() }
     }
 
     /// `target` is the id of the new cluster's metadata topic: what that cluster saves is no candidate.
@@ -73,9 +72,9 @@ impl Reader {
         let saved = if selection.ignore_saved { None } else { self.saved(selection, target).await? };
         let prefix = Arc::clone(self.bucket.prefix());
         let names = &listed_names(selection, saved.as_ref());
-        let mut listings = BTreeMap::from([(Arc::clone(&prefix), list(&self.bucket, names).await?)]);
+        let mut listings = SortedMap::from([(Arc::clone(&prefix), list(&self.bucket, names).await?)]);
         let own = &listings[&prefix];
-        let mut live: BTreeSet<TopicId> = own.keys().copied().collect();
+        let mut live: SortedSet<TopicId> = own.keys().copied().collect();
         let all = self.clusters.values().flat_map(|saved| &saved.topics.all);
         live.extend(all.filter(|(_, topic)| topic.is_tiered).map(|(id, _)| id.0));
         let mut found = match &saved {
@@ -96,17 +95,18 @@ impl Reader {
             name != Some(&topic.name) || (topic.is_tiered && !has_copy && !selection.skip_schemas)
         });
         let registry = registry.filter(|registry| has_copy || !registry.topic.is_tiered);
-        let mut topics = BTreeMap::new();
+        let mut topics = SortedMap::new();
         let mut known = std::mem::take(&mut self.manifests);
         for (id, mut topic) in found.into_iter().filter(|(_, topic)| selection.includes(&topic.name)) {
             let mut of_topic = SourceTopic::new(id.0);
             if topic.is_tiered {
                 let starts = saved.as_ref().and_then(|saved| saved.partitions.get(&id));
-                let mut sources = BTreeMap::from([(id.0, Arc::clone(&prefix))]);
-                for ancestor in starts.into_iter().flat_map(BTreeMap::values).flat_map(|one| &one.ancestors) {
+                let mut sources = SortedMap::from([(id.0, Arc::clone(&prefix))]);
+                for ancestor in starts.into_iter().flat_map(SortedMap::values).flat_map(|one| &one.ancestors)
+                {
                     sources.insert(ancestor.topic_id.0, ancestor.prefix.as_str().into());
                 }
-                let mut lineages = BTreeMap::new();
+                let mut lineages = SortedMap::new();
                 for (source, prefix) in sources {
                     let bucket = self.bucket.with_prefix(&prefix);
                     let listing = match listings.entry(prefix) {
@@ -183,8 +183,8 @@ impl Reader {
 
     fn report_unsaved(&self, listing: &Listing, warnings: &mut Warnings) {
         let partitions =
-            self.clusters.values().flat_map(|saved| saved.partitions.values()).flat_map(BTreeMap::values);
-        let ancestors: BTreeSet<_> =
+            self.clusters.values().flat_map(|saved| saved.partitions.values()).flat_map(SortedMap::values);
+        let ancestors: SortedSet<_> =
             partitions.flat_map(|one| &one.ancestors).map(|one| one.topic_id.0).collect();
         let is_saved = |id: TopicId| {
             ancestors.contains(&id) || self.clusters.values().any(|saved| saved.topic(id).is_some())
@@ -207,9 +207,9 @@ impl Reader {
         &mut self,
         bucket: &Bucket,
         listed: &[Listed],
-        known: &mut BTreeMap<SegmentId, RemoteSegment>,
+        known: &mut SortedMap<SegmentId, RemoteSegment>,
         mut warnings: Option<&mut Warnings>,
-    ) -> Result<BTreeMap<PartitionIndex, Vec<RemoteSegment>>> {
+    ) -> Result<SortedMap<PartitionIndex, Vec<RemoteSegment>>> {
         let reads = listed.iter().map(|one| {
             let known = known.remove(&one.id);
             async move {
@@ -220,7 +220,7 @@ impl Reader {
             }
         });
         let mut reads = stream::iter(reads).buffer_unordered(READS_MAX);
-        let mut partitions: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        let mut partitions: SortedMap<_, Vec<_>> = SortedMap::new();
         while let Some(read) = reads.next().await {
             match read {
                 Ok(segment) => {
@@ -245,8 +245,8 @@ impl SourceTopic {
         SourceTopic {
             id,
             saved: SavedTopic::default(),
-            partitions: BTreeMap::new(),
-            origins: BTreeSet::new(),
+            partitions: SortedMap::new(),
+            origins: SortedSet::new(),
         }
     }
 
@@ -256,11 +256,11 @@ impl SourceTopic {
         prefix: &Arc<str>,
         name: &str,
         saved: Option<&Saved>,
-        mut lineages: BTreeMap<(TopicId, PartitionIndex), Vec<RemoteSegment>>,
+        mut lineages: SortedMap<(TopicId, PartitionIndex), Vec<RemoteSegment>>,
     ) {
-        let mut indexes: BTreeSet<_> = lineages.keys().map(|(_, index)| *index).collect();
+        let mut indexes: SortedSet<_> = lineages.keys().map(|(_, index)| *index).collect();
         let started = saved.and_then(|saved| saved.partitions.get(&Id(self.id)));
-        indexes.extend(started.into_iter().flat_map(BTreeMap::keys).map(|index| PartitionIndex(*index)));
+        indexes.extend(started.into_iter().flat_map(SortedMap::keys).map(|index| PartitionIndex(*index)));
         for index in indexes {
             let mut take = |id| lineages.remove(&(id, index)).unwrap_or_default();
             let mut parts = vec![(Arc::clone(prefix), take(self.id), Offset(i64::MAX))];
@@ -294,9 +294,9 @@ fn listed_names(selection: &Selection, saved: Option<&Saved>) -> Vec<String> {
 }
 
 async fn list(bucket: &Bucket, names: &[String]) -> Result<Listing> {
-    let names: BTreeSet<Option<&str>> = names.iter().map(|name| Some(name.as_str())).collect();
+    let names: SortedSet<Option<&str>> = names.iter().map(|name| Some(name.as_str())).collect();
     let mut listing = Listing::new();
-    for name in if names.is_empty() { BTreeSet::from([None]) } else { names } {
+    for name in if names.is_empty() { SortedSet::from([None]) } else { names } {
         let segments = bucket.list(name).await.context("list the bucket")?.segments;
         for segment in segments.into_iter().filter(|segment| segment.is_complete) {
             listing.entry(segment.partition.topic_id).or_default().push(segment);
@@ -321,8 +321,8 @@ pub async fn choose(bucket: &Bucket, segments: &[RemoteSegment]) -> Result<Vec<R
 }
 
 /// Makes up the topics of a bucket without saved state. Of several with one name, takes the one uploaded to last.
-fn guess_topics(listing: &Listing, warnings: &mut Warnings) -> BTreeMap<Id, SavedTopic> {
-    let mut by_name: BTreeMap<&str, Vec<_>> = BTreeMap::new();
+fn guess_topics(listing: &Listing, warnings: &mut Warnings) -> SortedMap<Id, SavedTopic> {
+    let mut by_name: SortedMap<&str, Vec<_>> = SortedMap::new();
     for (id, segments) in listing {
         let modified =
             segments.iter().flat_map(|segment| &segment.objects).map(|object| object.modified).max();
@@ -337,7 +337,7 @@ fn guess_topics(listing: &Listing, warnings: &mut Warnings) -> BTreeMap<Id, Save
         );
     }
     let settings = [(ENABLE_KEY, "true"), ("retention.ms", "-1"), ("retention.bytes", "-1")];
-    let settings = BTreeMap::from(settings.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    let settings = SortedMap::from(settings.map(|(key, value)| (key.to_owned(), value.to_owned())));
     let topics = by_name.into_iter().filter_map(|(name, found)| {
         let (_, id) = found.iter().max()?;
         if found.len() > 1 {

@@ -1,7 +1,6 @@
 //! Brings the read-only topics of the new cluster in line with the bucket: their existence, settings, segments and
 //! starts. Every step looks at the cluster first, so it can be repeated.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use anyhow::{Result, bail, ensure};
@@ -9,7 +8,7 @@ use chronik_calls::table;
 use chronik_config::TableMode;
 use chronik_tier::PartitionId;
 use chronik_tier::restore::{Obstacle, Present, Step};
-use chronik_types::{Offset, PartitionIndex, TopicId};
+use chronik_types::{Offset, PartitionIndex, SortedMap, SortedSet, TopicId};
 
 use super::contents::{Contents, SourceTopic};
 use super::{Options, Outcome, Warnings};
@@ -22,7 +21,7 @@ use crate::{At, Changes, Client, Error, NewTopic, Owner, Source, Topic, Wanted, 
 const NOT_RESTORED: [&str; 2] =
     ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
 
-type Settings = BTreeMap<String, String>;
+type Settings = SortedMap<String, String>;
 
 /// The new cluster.
 pub struct Target<'a> {
@@ -32,7 +31,7 @@ pub struct Target<'a> {
     /// The settings of a topic that has none of its own, as far as they are known.
     defaults: Settings,
     /// For each topic that an earlier pass has followed, its id in the bucket and the settings that it was given.
-    followed: BTreeMap<String, (TopicId, Settings)>,
+    followed: SortedMap<String, (TopicId, Settings)>,
 }
 
 /// Returns the folder from which a topic's table is to be copied, if it has a table.
@@ -49,20 +48,26 @@ impl<'a> Target<'a> {
     /// The cluster's topic defaults cannot be fetched.
     pub fn new(mut client: Client, options: &'a Options) -> Result<Target<'a>> {
         let defaults = client.topic_defaults(&format!("restore-{}", client.env().random() as u64))?;
-        Ok(Target { options, client, catalog: CatalogReader::default(), defaults, followed: BTreeMap::new() })
+        Ok(Target {
+            options,
+            client,
+            catalog: CatalogReader::default(),
+            defaults,
+            followed: SortedMap::new(),
+        })
     }
 
     /// Creates, adjusts and deletes topics. Returns the read-only ones; notes in `outcomes` what became of the others.
     pub(super) fn prepare(
         &mut self,
         contents: &Contents,
-        outcomes: &mut BTreeMap<String, Outcome>,
+        outcomes: &mut SortedMap<String, Outcome>,
     ) -> Result<Vec<Topic>> {
         let mut existing = self.client.retry(Client::all_topics)?;
         existing.retain(|topic| self.options.selection.includes(&topic.name));
         let tiered = tiered(&mut self.client, &existing)?;
         let read_only = tiered.iter().filter(|one| one.is_read_only).map(|one| &one.topic);
-        let mut taken: BTreeMap<&str, Option<&Topic>> =
+        let mut taken: SortedMap<&str, Option<&Topic>> =
             existing.iter().map(|topic| (&*topic.name, None)).collect();
         self.catalog.catch_up(&mut self.client)?;
         for topic in read_only {
@@ -122,7 +127,7 @@ impl<'a> Target<'a> {
     }
 
     /// Returns the prefixes and ids of the topics whose segments a topic has; `None` if it has uploaded any itself.
-    fn origins(&self, topic: &Topic) -> Option<BTreeSet<(Arc<str>, TopicId)>> {
+    fn origins(&self, topic: &Topic) -> Option<SortedSet<(Arc<str>, TopicId)>> {
         let segments = topic
             .partitions
             .iter()
@@ -165,7 +170,7 @@ impl<'a> Target<'a> {
         self.client.set_table_origin(&topic.name, table_origin(contents, source))?;
         let owner = Owner::Topic(topic.name.clone());
         let own = self.client.settings(&owner)?.into_iter().filter(|setting| setting.source == Source::Topic);
-        let mut changes: BTreeMap<_, _> = own.map(|setting| (setting.name, None)).collect();
+        let mut changes: SortedMap<_, _> = own.map(|setting| (setting.name, None)).collect();
         changes.extend(wanted.into_iter().map(|(key, value)| (key, Some(value))));
         changes.remove(READ_ONLY_KEY);
         self.client.alter_settings(&[(owner, Changes::from_iter(changes))])
@@ -176,7 +181,7 @@ impl<'a> Target<'a> {
         &mut self,
         contents: &Contents,
         topics: &[Topic],
-        outcomes: &mut BTreeMap<String, Outcome>,
+        outcomes: &mut SortedMap<String, Outcome>,
         warnings: &mut Warnings,
     ) -> Result<()> {
         let all =
@@ -185,10 +190,10 @@ impl<'a> Target<'a> {
         let starts = self.client.every_offset(&all, At::Beginning)?;
         let ends = self.client.every_offset(&all, At::End)?;
         let mut steps = Step::default();
-        let mut awaited = BTreeMap::new();
+        let mut awaited = SortedMap::new();
         let mut raised = Vec::new();
         for topic in topics {
-            let mut new_starts = BTreeMap::new();
+            let mut new_starts = SortedMap::new();
             for (&index, wanted) in &contents.topics[&topic.name].partitions {
                 let key = (topic.name.clone(), index);
                 let index = PartitionIndex(index);
@@ -249,7 +254,7 @@ impl<'a> Target<'a> {
     }
 
     /// Waits for the high watermarks, as long as some partition makes progress.
-    fn await_ends(&mut self, mut awaited: BTreeMap<(String, i32), Offset>) -> Result<()> {
+    fn await_ends(&mut self, mut awaited: SortedMap<(String, i32), Offset>) -> Result<()> {
         let env = self.client.env();
         let mut deadline = env.elapsed() + self.client.timeout();
         while !awaited.is_empty() {

@@ -4,13 +4,11 @@
 //! A producer id that is given again makes one producer's records look like duplicates of another's, and they are
 //! dropped.
 
-use std::collections::BTreeMap;
-
 use anyhow::{Context, Result, anyhow};
 use chronik_records::batch::NewRecord;
 use chronik_registry::{History, IDS_SKIPPED, Logged, Record};
 use chronik_tier::restore::SavedSchemas;
-use chronik_types::Millis;
+use chronik_types::{Millis, SortedMap};
 
 use super::Warnings;
 use super::contents::{Contents, SourceRegistry};
@@ -60,7 +58,7 @@ pub(super) fn restore_schemas(
     let mut present = SavedSchemas::default();
     match target.client.topic(&name, false) {
         Err(Error::MissingTopic { .. }) => create_topic(target, &name, source)?,
-        topic => read_to_end(&mut target.client, &topic?, &mut BTreeMap::new(), |record| {
+        topic => read_to_end(&mut target.client, &topic?, &mut SortedMap::new(), |record| {
             present.push(record);
             Ok(())
         })?,

@@ -11,14 +11,13 @@ mod missing;
 mod promote;
 mod streams;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
 use anyhow::{Result, ensure};
 use chronik_tier::METADATA_TOPIC;
 use chronik_tier::bucket::Bucket;
-use chronik_types::Offset;
+use chronik_types::{Offset, SortedMap, SortedSet};
 
 use crate::text::counted;
 use crate::{Error, Executor};
@@ -98,14 +97,14 @@ impl Outcome {
 /// The result of one pass.
 pub struct Report {
     pub contents: Contents,
-    pub outcomes: BTreeMap<String, Outcome>,
+    pub outcomes: SortedMap<String, Outcome>,
     /// How many consumer groups and share groups have offsets in the restored topics.
     pub groups: usize,
     pub share_groups: usize,
 }
 
 impl Report {
-    fn new(contents: Contents, outcomes: BTreeMap<String, Outcome>, counts: fn(&Outcome) -> bool) -> Report {
+    fn new(contents: Contents, outcomes: SortedMap<String, Outcome>, counts: fn(&Outcome) -> bool) -> Report {
         let Groups { consumers, shares, .. } =
             Groups::of(&contents, |topic| outcomes.get(topic).is_some_and(counts));
         Report { groups: consumers.len(), share_groups: shares.len(), contents, outcomes }
@@ -139,8 +138,8 @@ impl Report {
 /// Reports each warning once, and again only after a pass without it.
 struct Warnings {
     report: Box<dyn FnMut(&str)>,
-    earlier: BTreeSet<String>,
-    current: BTreeSet<String>,
+    earlier: SortedSet<String>,
+    current: SortedSet<String>,
 }
 
 impl Warnings {
@@ -177,7 +176,7 @@ impl<'a> Restore<'a> {
         options: &'a Options,
         warn: Box<dyn FnMut(&str)>,
     ) -> Restore<'a> {
-        let warnings = Warnings { report: warn, earlier: BTreeSet::new(), current: BTreeSet::new() };
+        let warnings = Warnings { report: warn, earlier: SortedSet::new(), current: SortedSet::new() };
         Restore { options, executor, reader: Reader::new(bucket.clone()), bucket, warnings }
     }
 
@@ -192,7 +191,7 @@ impl<'a> Restore<'a> {
     /// The bucket fails, or lacks what was asked for.
     pub fn plan(&mut self) -> Result<Report> {
         let contents = self.read(None, true)?;
-        let mut outcomes = BTreeMap::new();
+        let mut outcomes = SortedMap::new();
         for (name, topic) in &contents.topics {
             for (index, missing) in
                 topic.partitions.iter().filter_map(|(at, one)| Some((at, one.missing.as_ref()?)))
@@ -212,7 +211,7 @@ impl<'a> Restore<'a> {
     /// The bucket or the cluster fails. The failure of a single topic is in the report instead.
     pub fn finish(&mut self, target: &mut Target<'_>) -> Result<Report> {
         let contents = self.begin(target, true)?;
-        let mut outcomes = BTreeMap::new();
+        let mut outcomes = SortedMap::new();
         let mut topics = target.prepare(&contents, &mut outcomes)?;
         target.fill(&contents, &topics, &mut outcomes, &mut self.warnings)?;
         topics.retain(|topic| !matches!(outcomes.get(&topic.name), Some(Outcome::Failed(_))));
@@ -245,7 +244,7 @@ impl<'a> Restore<'a> {
     pub fn follow(&mut self, target: &mut Target<'_>, is_first: bool) -> Result<Report> {
         self.warnings.earlier = std::mem::take(&mut self.warnings.current);
         let contents = self.begin(target, is_first)?;
-        let mut outcomes = BTreeMap::new();
+        let mut outcomes = SortedMap::new();
         let topics = target.prepare(&contents, &mut outcomes)?;
         outcomes
             .extend(topics.iter().filter(|_| is_first).map(|topic| (topic.name.clone(), Outcome::Advanced)));

@@ -1,13 +1,11 @@
 //! The end of a restore: ends open transactions, gives the groups their settings and offsets, and only then
 //! makes the topics writable.
 
-use std::collections::BTreeMap;
-
 use anyhow::{Context, Result};
 use chronik_records::batch::EndTxnMarker;
 use chronik_tier::bucket::Bucket;
 use chronik_tier::restore::{Saved, SavedOffset, SavedOffsets, aborted_later};
-use chronik_types::{PartitionIndex, TopicId};
+use chronik_types::{PartitionIndex, SortedMap, TopicId};
 
 use super::Warnings;
 use super::contents::Contents;
@@ -25,7 +23,7 @@ pub(super) fn end_transactions(
     warnings: &mut Warnings,
 ) -> Result<()> {
     target.catalog.catch_up(&mut target.client)?;
-    let ids: BTreeMap<&str, TopicId> = topics.iter().map(|topic| (&*topic.name, topic.id)).collect();
+    let ids: SortedMap<&str, TopicId> = topics.iter().map(|topic| (&*topic.name, topic.id)).collect();
     let names: Vec<&str> = ids.keys().copied().collect();
     let find = |client: &mut Client| {
         let topics = client.existing_topics(&names)?;
@@ -57,8 +55,8 @@ pub(super) fn end_transactions(
 /// The saved offsets of each group, moved into the ranges that are restored.
 #[derive(Default)]
 pub(super) struct Groups<'a> {
-    pub(super) consumers: BTreeMap<&'a str, Offsets>,
-    pub(super) shares: BTreeMap<&'a str, Offsets>,
+    pub(super) consumers: SortedMap<&'a str, Offsets>,
+    pub(super) shares: SortedMap<&'a str, Offsets>,
     pub(super) warnings: Vec<String>,
 }
 
@@ -97,10 +95,10 @@ fn advice(group: &str) -> String {
 fn offsets<'a>(
     contents: &Contents,
     saved: &Saved,
-    shards: &'a BTreeMap<i32, SavedOffsets>,
+    shards: &'a SortedMap<i32, SavedOffsets>,
     includes: impl Fn(&str) -> bool,
-) -> BTreeMap<&'a str, Offsets> {
-    let mut groups = BTreeMap::<_, Offsets>::new();
+) -> SortedMap<&'a str, Offsets> {
+    let mut groups = SortedMap::<_, Offsets>::new();
     for (group, topics) in shards.values().flat_map(|shard| &shard.groups) {
         let mut offsets = Offsets::new();
         for (id, partitions) in topics {
@@ -142,7 +140,7 @@ fn commit(client: &mut Client, group: &str, saved: &Offsets, warnings: &mut Warn
 /// Sets a share group's start offsets, except where it has some in this cluster.
 fn start_shares(client: &mut Client, group: &str, saved: &Offsets, warnings: &mut Warnings) -> Result<()> {
     let own = share::starts(client, group, None)?;
-    let mut due = BTreeMap::new();
+    let mut due = SortedMap::new();
     for (key, saved) in saved {
         match own.get(key).and_then(|start| start.offset) {
             None => drop(due.insert(key.clone(), saved.offset)),
@@ -161,7 +159,7 @@ fn start_shares(client: &mut Client, group: &str, saved: &Offsets, warnings: &mu
 pub(super) fn configure(
     client: &mut Client,
     group: &str,
-    saved: &BTreeMap<String, String>,
+    saved: &SortedMap<String, String>,
     warnings: &mut Warnings,
 ) {
     let mut add_missing = || {

@@ -3,9 +3,8 @@
 //! Such an application would go on from an empty state, and compute wrong results without an error. Its group may be a
 //! classic one, so it is known by the names of its changelogs: `GROUP-STORE-changelog`.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use chronik_tier::restore::{Saved, SavedTopic};
+use chronik_types::{SortedMap, SortedSet};
 
 use super::contents::Contents;
 use crate::group::Offsets;
@@ -15,7 +14,7 @@ use crate::text::{joined, named};
 pub(super) fn withhold(
     contents: &Contents,
     saved: &Saved,
-    groups: &mut BTreeMap<&str, Offsets>,
+    groups: &mut SortedMap<&str, Offsets>,
 ) -> Vec<String> {
     // A tiered topic that is not selected may be restored by another run.
     let is_empty = |topic: &&SavedTopic| {
@@ -46,10 +45,10 @@ pub(super) fn withhold(
 }
 
 /// Returns the changelogs of each group. One belongs to the longest group name that it begins with.
-fn changelogs(saved: &Saved) -> BTreeMap<&str, Vec<&SavedTopic>> {
-    let groups: BTreeSet<&str> =
+fn changelogs(saved: &Saved) -> SortedMap<&str, Vec<&SavedTopic>> {
+    let groups: SortedSet<&str> =
         saved.offsets.values().flat_map(|shard| shard.groups.keys()).map(String::as_str).collect();
-    let mut found = BTreeMap::<_, Vec<_>>::new();
+    let mut found = SortedMap::<_, Vec<_>>::new();
     for topic in saved.topics.all.values() {
         let Some(stem) = topic.name.strip_suffix("-changelog") else { continue };
         if let Some(group) =

@@ -4,13 +4,12 @@
 
 mod records;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use chronik_calls::DescribeSchedules;
 use chronik_records::batch::Record;
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedMap, SortedSet};
 
 pub use chronik_calls::headers;
 pub use chronik_calls::schedule::{LISTED_MAX, NEVER, Status};
@@ -41,7 +40,7 @@ pub struct Schedule {
     pub topic: Topic,
     pub target: String,
     /// What the leaders report, by partition. It lacks those that have no leader, or whose leader is still loading.
-    pub reports: BTreeMap<i32, Status>,
+    pub reports: SortedMap<i32, Status>,
     /// The reports of the leaders that are still loading and name a problem. Their counts mean nothing.
     stalled: Vec<Status>,
 }
@@ -69,8 +68,8 @@ impl Schedule {
         let unheard: Vec<&str> = topics.iter().filter(is_unheard).map(|topic| &*topic.name).collect();
         let values = client.topic_values(&unheard, &[TARGET_KEY]).unwrap_or_default();
         let configured =
-            |(name, values): (_, Result<BTreeMap<_, _>, _>)| Some((name, values.ok()?.remove(TARGET_KEY)?));
-        let mut targets: BTreeMap<&str, String> =
+            |(name, values): (_, Result<SortedMap<_, _>, _>)| Some((name, values.ok()?.remove(TARGET_KEY)?));
+        let mut targets: SortedMap<&str, String> =
             unheard.into_iter().zip(values).filter_map(configured).collect();
         let schedule = |topic: &Topic| {
             let reports = reports.remove(&topic.name).unwrap_or_default();
@@ -97,7 +96,7 @@ impl Schedule {
 
     /// Returns `topic` as a schedule, if it is one.
     pub fn of(client: &mut Client, topic: &Topic) -> Option<Schedule> {
-        let leaders: BTreeSet<NodeId> = topic.partitions.iter().filter_map(|one| one.leader).collect();
+        let leaders: SortedSet<NodeId> = topic.partitions.iter().filter_map(|one| one.leader).collect();
         let (mut reports, _) = reports(client, &Vec::from_iter(leaders), Some(&topic.name));
         let reports = reports.remove(&topic.name).unwrap_or_default();
         let target = match reports.first() {
@@ -111,7 +110,7 @@ impl Schedule {
     /// quickly.
     pub fn concerning(client: &Client, names: &[&str]) -> Vec<Schedule> {
         let mut client = client.impatient(REMARK_TIMEOUT);
-        let names: BTreeSet<&str> = names.iter().copied().collect();
+        let names: SortedSet<&str> = names.iter().copied().collect();
         let brokers = client.brokers().unwrap_or_default();
         let (reports, _) = reports(&mut client, &brokers, None);
         let schedule = |(name, reports): (String, Vec<Status>)| {
@@ -158,7 +157,7 @@ impl Schedule {
     }
 
     /// Returns the distinct reasons for which records wait.
-    pub fn problems(&self) -> BTreeSet<&str> {
+    pub fn problems(&self) -> SortedSet<&str> {
         self.reports.values().chain(&self.stalled).filter_map(|one| one.problem.as_deref()).collect()
     }
 
@@ -193,10 +192,10 @@ fn reports(
     client: &mut Client,
     brokers: &[NodeId],
     topic: Option<&str>,
-) -> (BTreeMap<String, Vec<Status>>, BTreeSet<NodeId>) {
+) -> (SortedMap<String, Vec<Status>>, SortedSet<NodeId>) {
     let call = DescribeSchedules { topic: topic.map(str::to_owned) };
-    let mut reports: BTreeMap<String, Vec<Status>> = BTreeMap::new();
-    let mut answered = BTreeSet::new();
+    let mut reports: SortedMap<String, Vec<Status>> = SortedMap::new();
+    let mut answered = SortedSet::new();
     for broker in brokers {
         let Ok(found) = client.ask_if_served(Some(*broker), "the schedules", &call) else { continue };
         answered.insert(*broker);

@@ -3,12 +3,11 @@
 //! Any bytes may look as if they named a schema. They count as decoded only if the registry has that schema
 //! and the payload matches it to the last byte.
 
-use std::collections::BTreeMap;
-
 use anyhow::Result;
 use chronik_records::batch::Record;
 use chronik_registry::framing::{Identifier, Part};
 use chronik_schema::{Json, Notation, Schema};
+use chronik_types::SortedMap;
 
 use super::{Registry, framed};
 
@@ -26,7 +25,7 @@ pub struct Decoded {
 #[derive(Default)]
 pub struct Decoder {
     /// By topic, since ids are unique only within a context. `None` for an unknown one.
-    schemas: BTreeMap<String, BTreeMap<Identifier, Option<Schema>>>,
+    schemas: SortedMap<String, SortedMap<Identifier, Option<Schema>>>,
     misses: usize,
 }
 

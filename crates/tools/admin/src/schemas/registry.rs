@@ -3,8 +3,6 @@
 //! `basic.auth.user.info` is sent with every request. The SASL user and password are sent only after the
 //! registry has asked for a login, and not without TLS if the brokers get them with TLS.
 
-use std::collections::BTreeMap;
-
 use anyhow::{Context, Result, bail, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -13,7 +11,7 @@ use chronik_registry::api::CONTENT_TYPE;
 use chronik_registry::framing::{Identifier, Part};
 use chronik_registry::model::{Content, SchemaId, name};
 use chronik_schema::{Checks, Dependency, Json, Schema};
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedMap};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::verdict;
@@ -80,7 +78,7 @@ pub struct Registry {
     authorization: Option<String>,
     /// The header with the SASL credentials, until it is needed.
     login: Option<String>,
-    tls: BTreeMap<String, String>,
+    tls: SortedMap<String, String>,
 }
 
 impl Registry {

@@ -5,7 +5,6 @@
 
 mod readers;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -14,7 +13,7 @@ use chronik_calls::{
 };
 use chronik_config::TableMode;
 use chronik_metadata::cluster::TABLES_TOPIC;
-use chronik_types::{ErrorCode, Millis, NodeId};
+use chronik_types::{ErrorCode, Millis, NodeId, SortedMap, SortedSet};
 
 pub use chronik_calls::table::{Erased, Preview, Rebuilt, Rewrite, Selection, State, Status, Verdict};
 pub use readers::{Catalog, Reader};
@@ -93,7 +92,7 @@ impl Table {
         let brokers = if is_unused { Vec::new() } else { client.brokers().unwrap_or_default() };
         let only = if let [name] = names { Some(*name) } else { None };
         let mut tables = reports(&mut client, &brokers, only).tables;
-        let names: BTreeSet<&str> = names.iter().copied().collect();
+        let names: SortedSet<&str> = names.iter().copied().collect();
         tables.retain(|one| one.has_topic() && names.contains(&*one.status.topic));
         add_unreported(&mut client, &mut tables, names);
         tables
@@ -342,7 +341,7 @@ impl Table {
 struct Reports {
     tables: Vec<Table>,
     /// The brokers that have answered.
-    answered: BTreeSet<NodeId>,
+    answered: SortedSet<NodeId>,
     /// The answer of a broker whose tables are paused.
     refusal: Option<Error>,
 }
@@ -351,8 +350,8 @@ struct Reports {
 fn reports(client: &mut Client, brokers: &[NodeId], topic: Option<&str>) -> Reports {
     let call = DescribeTables { topic: topic.map(str::to_owned) };
     // While a committer changes, both may report the table.
-    let mut tables = BTreeMap::new();
-    let mut answered = BTreeSet::new();
+    let mut tables = SortedMap::new();
+    let mut answered = SortedSet::new();
     let mut refusal = None;
     for broker in brokers {
         let found = match client.ask_if_served(Some(*broker), "the tables", &call) {
@@ -378,7 +377,7 @@ fn add_unreported<'a>(
     tables: &mut Vec<Table>,
     topics: impl IntoIterator<Item = &'a str>,
 ) {
-    let known: BTreeSet<&str> =
+    let known: SortedSet<&str> =
         tables.iter().filter(|one| one.has_topic()).map(|one| &*one.status.topic).collect();
     let others: Vec<&str> = topics.into_iter().filter(|topic| !known.contains(topic)).collect();
     let values = client.topic_values(&others, &[MODE_KEY]).unwrap_or_default();

@@ -3,7 +3,6 @@
 //! The ACLs are fetched from any Kafka-compatible cluster and evaluated locally, the way a broker does. `super.users`
 //! and `allow.everyone.if.no.acl.found` are read from a broker; Apache Kafka does not return them.
 
-use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use anyhow::{Result, bail};
@@ -19,7 +18,7 @@ use chronik_metadata::records::{Change, ConfigRecord};
 use chronik_security::Principal;
 use chronik_security::acl::{Action, Reason, Requester, authorize};
 use chronik_types::acl::{Operation, PatternType, Permission};
-use chronik_types::{Millis, Network};
+use chronik_types::{Millis, Network, SortedSet};
 use serde_json::json;
 
 use crate::Printer;
@@ -157,7 +156,7 @@ fn reversing_groups(
         }
         is_allowed(&member) != is_allowed(requester.principal)
     };
-    let groups: BTreeSet<_> =
+    let groups: SortedSet<_> =
         state.acls_of(action.resource, action.name).filter_map(|acl| acl.user_group()).collect();
     groups.into_iter().map(str::to_owned).filter(reverses).collect()
 }

@@ -1,6 +1,5 @@
 //! The file that `chronik apply` reads, in YAML or JSON.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
@@ -11,7 +10,7 @@ use chronik_admin::text::{quota, setting};
 use chronik_config::matches_pattern;
 use chronik_metadata::acl::Acl;
 use chronik_registry::model::{Content, name};
-use chronik_types::Network;
+use chronik_types::{Network, SortedMap, SortedSet};
 use serde::Deserialize;
 use yaml_serde::Value;
 
@@ -94,7 +93,7 @@ pub struct Quota {
 }
 
 #[derive(Default, Deserialize)]
-pub struct Settings(BTreeMap<String, Value>);
+pub struct Settings(SortedMap<String, Value>);
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
@@ -109,7 +108,7 @@ pub struct User {
 #[serde(deny_unknown_fields)]
 pub struct UserGroup {
     pub name: String,
-    pub members: BTreeSet<String>,
+    pub members: SortedSet<String>,
 }
 
 /// The arguments of `chronik acl add`.
@@ -157,7 +156,7 @@ impl Declared {
         if declared.quotas.iter().any(|one| one.entity().is_empty()) {
             bail!("{shown}: a quota needs a user, a clientId or an ip");
         }
-        let mut seen = BTreeSet::new();
+        let mut seen = SortedSet::new();
         if let Some(twice) = declared.names().find(|name| !seen.insert(name.clone())) {
             bail!("{shown}: {twice} is declared twice");
         }

@@ -1,21 +1,21 @@
 //! Plans the subjects: their compatibility levels, and the schemas that they must have.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, bail};
 use chronik_admin::schemas::{Refusal, Registry, Verdict, escape};
 use chronik_registry::model::{Content, name};
 use chronik_schema::Json;
+use chronik_types::SortedSet;
 
 use super::change::Change;
 use super::file::Schema;
 use super::planner::{Kind, Planner};
 
 pub fn plan(planner: &mut Planner<'_>, registry: &mut Registry) -> Result<()> {
-    let mut kept = BTreeSet::new();
+    let mut kept = SortedSet::new();
     // The subjects that get a new version.
-    let mut changed = BTreeSet::new();
+    let mut changed = SortedSet::new();
     for wanted in &planner.declared.schemas {
         let subject = &wanted.subject;
         let content = wanted.read()?;

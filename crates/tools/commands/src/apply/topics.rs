@@ -1,12 +1,11 @@
 //! Plans the topics.
 
-use std::collections::BTreeSet;
-
 use anyhow::{Result, bail};
 use chronik_admin::group::share;
 use chronik_admin::queue::{TOPIC_KEY, dead_letter_topic, missing};
 use chronik_admin::schedule::TARGET_KEY;
 use chronik_admin::{NewTopic, Owner, Topic, authorizer, mirror, note};
+use chronik_types::SortedSet;
 
 use super::change::Change;
 use super::file;
@@ -86,7 +85,8 @@ fn is_filled(planner: &mut Planner<'_>, topic: &Topic) -> Result<bool> {
 /// Spares the registry's topic, those of declared queues, schedules and mirrors, those that any mirror fills, and names that begin
 /// with `_`, as internal ones do.
 fn prune(planner: &mut Planner<'_>, existing: &[Topic]) -> Result<()> {
-    let mut kept: BTreeSet<String> = planner.declared.topics.iter().map(|topic| topic.name.clone()).collect();
+    let mut kept: SortedSet<String> =
+        planner.declared.topics.iter().map(|topic| topic.name.clone()).collect();
     kept.extend(authorizer::rules(&mut planner.client).schemas_topic.map(|name| name.to_string()));
     for one in mirror::mirrored(&mut planner.client, existing)?.0 {
         let is_declared = planner.declared.mirrors.iter().any(|mirror| *mirror.name == *one.of.mirror);

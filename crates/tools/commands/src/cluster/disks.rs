@@ -3,7 +3,7 @@
 //! All state is on the brokers. The moves that an interrupted run has begun go on, and the next run counts them as done
 //! and waits for them.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Result, anyhow, bail};
@@ -11,7 +11,7 @@ use chronik_admin::balance::live_brokers;
 use chronik_admin::text::{counted, named, size};
 use chronik_admin::view::{Cell, View};
 use chronik_admin::{Client, LogDir, Owner, Replica, Source, Space, Wanted, note, platform};
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedMap};
 use serde_json::json;
 
 use super::cordon;
@@ -29,7 +29,7 @@ struct Plan {
     dirs: Vec<LogDir>,
     waiting: VecDeque<DiskMove>,
     /// The moves in progress, each with the index of its destination.
-    running: BTreeMap<PartitionName, usize>,
+    running: SortedMap<PartitionName, usize>,
 }
 
 impl Plan {
@@ -66,7 +66,7 @@ impl Plan {
     /// Starts moves until `at_once` are in progress.
     fn submit(&mut self, client: &mut Client, at_once: usize) -> Result<()> {
         let count = at_once.saturating_sub(self.running.len()).min(self.waiting.len());
-        let mut wanted: BTreeMap<usize, Wanted> = BTreeMap::new();
+        let mut wanted: SortedMap<usize, Wanted> = SortedMap::new();
         for DiskMove { name, to, .. } in self.waiting.drain(..count) {
             wanted.entry(to).or_default().entry(name.topic.clone()).or_default().push(name.index);
             self.running.insert(name, to);
@@ -201,7 +201,7 @@ fn run(
     let interrupted = interrupt::watch()?;
     plans.retain(|plan| plan.left() > 0);
     // The limit that each broker had before.
-    let mut former = BTreeMap::new();
+    let mut former = SortedMap::new();
     if let Some(rate) = execution.throttle {
         for plan in &plans {
             let found = client.settings_of(&[Owner::Broker(NodeId(plan.node))], Some(&[RATE]))?;

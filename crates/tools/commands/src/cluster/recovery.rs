@@ -1,14 +1,12 @@
 //! `chronik cluster recovery`: follows and finishes what `recover-quorum` has begun.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use anyhow::{Context, Result, ensure};
 use chronik_admin::records::CatalogReader;
 use chronik_admin::retention::Loss;
 use chronik_admin::text::{counted, joined, time};
 use chronik_admin::{At, Client, by_topic, undelete};
 use chronik_tier::SegmentState;
-use chronik_types::{Millis, NodeId};
+use chronik_types::{Millis, NodeId, SortedMap, SortedSet};
 use serde_json::json;
 
 use super::recover_quorum::RISKS;
@@ -33,13 +31,13 @@ pub struct Arguments {
 
 /// Returns the partitions that have remote segments, and neither exist nor are kept. Also those that begin after some
 /// of theirs, as when tiering was switched on after the copy.
-fn unknown_in_bucket(client: &mut Client) -> Result<BTreeSet<String>> {
+fn unknown_in_bucket(client: &mut Client) -> Result<SortedSet<String>> {
     let mut catalog = CatalogReader::default();
     catalog.catch_up(client)?;
     let topics = client.retry(Client::all_topics)?;
     let kept = undelete::list(client)?;
     let finished = catalog.all().filter(|segment| segment.state == SegmentState::CopyFinished);
-    let mut first_ends = BTreeMap::new();
+    let mut first_ends = SortedMap::new();
     for segment in
         finished.filter(|one| kept.iter().all(|deleted| deleted.topic_id != one.partition.topic_id))
     {

@@ -116,9 +116,7 @@ fn since(now: i64, caught_up: i64) -> String {
 mod tests {
     #![allow(clippy::needless_raw_string_hashes, reason = "expect-test writes them")]
 
-    use std::collections::{BTreeMap, BTreeSet};
-
-    use chronik_types::{ErrorCode, NodeId, TopicId};
+    use chronik_types::{ErrorCode, NodeId, SortedMap, SortedSet, TopicId};
     use expect_test::expect;
     use uuid::Uuid;
 
@@ -159,17 +157,17 @@ mod tests {
             partitions: vec![partition],
         };
         let brokers = [broker(1), broker(2), broker(3)].into();
-        let dirs = BTreeMap::new();
+        let dirs = SortedMap::new();
         Facts {
             cluster: "c".into(),
             brokers,
             quorum,
             topics: vec![topic],
             dirs,
-            unserved: BTreeMap::new(),
+            unserved: SortedMap::new(),
             problems: Vec::new(),
             saturated: Vec::new(),
-            unstable: BTreeSet::new(),
+            unstable: SortedSet::new(),
             is_all_allowed,
         }
     }

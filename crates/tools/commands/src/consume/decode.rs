@@ -2,8 +2,6 @@
 //!
 //! The registry is not contacted before a record seems to name a schema, and a cluster without one is no error.
 
-use std::collections::BTreeSet;
-
 use anyhow::Result;
 use chronik_admin::note;
 use chronik_admin::records::without_schema;
@@ -12,6 +10,7 @@ use chronik_admin::text::format_error;
 use chronik_records::batch::Record;
 use chronik_registry::framing::Part;
 use chronik_schema::Notation;
+use chronik_types::SortedSet;
 
 use super::Arguments;
 use crate::Printer;
@@ -24,7 +23,7 @@ pub struct Decoding<'a> {
     has_looked: bool,
     decoder: Decoder,
     /// What has been warned of.
-    doubts: BTreeSet<String>,
+    doubts: SortedSet<String>,
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "it is passed to `unwrap_or_else`")]
@@ -40,7 +39,7 @@ impl<'a> Decoding<'a> {
             registry: None,
             has_looked: arguments.raw,
             decoder: Decoder::default(),
-            doubts: BTreeSet::new(),
+            doubts: SortedSet::new(),
         }
     }
 

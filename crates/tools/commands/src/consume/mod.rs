@@ -6,7 +6,6 @@
 mod decode;
 mod share;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
@@ -16,6 +15,7 @@ use chronik_admin::schedule::StateRecords;
 use chronik_admin::text::time;
 use chronik_admin::{Client, Isolation, Topic, note, platform};
 use chronik_records::batch::Record;
+use chronik_types::SortedMap;
 use regex::bytes::Regex;
 
 use crate::Printer;
@@ -201,7 +201,7 @@ impl Reader<'_> {
             if open == 0 {
                 break;
             }
-            let mut offsets = BTreeMap::new();
+            let mut offsets = SortedMap::new();
             for source in &mut *sources {
                 self.read(source, open, &mut offsets, printer)?;
             }
@@ -228,7 +228,7 @@ impl Reader<'_> {
         &mut self,
         source: &mut Source,
         open: usize,
-        offsets: &mut BTreeMap<(String, i32), i64>,
+        offsets: &mut SortedMap<(String, i32), i64>,
         printer: &mut Printer,
     ) -> Result<()> {
         let wanted = self.wanted(source);

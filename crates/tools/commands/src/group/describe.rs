@@ -1,14 +1,13 @@
 //! `chronik group describe`: the state, settings, members, offsets and lag of groups. A share group has its queue in
 //! place of offsets, and a streams group also its statuses, tasks and topology.
 
-use std::collections::BTreeMap;
-
 use anyhow::Result;
 use chronik_admin::group::streams::{self, Subtopology};
 use chronik_admin::group::{Described, Kind, Row, describe, find_oldest, own_settings, rows_now};
 use chronik_admin::queue::{Status, status};
 use chronik_admin::view::{self, Cell};
 use chronik_admin::{Client, Error};
+use chronik_types::SortedMap;
 use serde_json::{Value, json};
 
 use super::{lag, queue};
@@ -27,7 +26,7 @@ pub struct Arguments {
 struct Description {
     group: Described,
     /// `None` if they are hidden.
-    settings: Option<BTreeMap<String, String>>,
+    settings: Option<SortedMap<String, String>>,
     queue: Option<Status>,
     statuses: Vec<String>,
     /// The members are shown even if the offsets cannot be fetched.

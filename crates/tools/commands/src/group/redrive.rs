@@ -3,7 +3,6 @@
 //! A letter that cannot be put back is named on stderr and passed over, and makes the command fail in the end. All
 //! letters stay in the dead-letter topic.
 
-use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
 use anyhow::{Context, Result, bail};
@@ -11,6 +10,7 @@ use chronik_admin::group::{Kind, describe};
 use chronik_admin::note;
 use chronik_admin::queue::{Author, Outcome, Redrive, Redriven, TOPIC_KEY, dead_letter_topic};
 use chronik_admin::text::{counted, joined};
+use chronik_types::SortedSet;
 use serde_json::{Value, json};
 
 use crate::Printer;
@@ -44,7 +44,7 @@ struct Tally {
     from_source: usize,
     from_copy: usize,
     skipped: Vec<Value>,
-    topics: BTreeSet<String>,
+    topics: SortedSet<String>,
 }
 
 pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {

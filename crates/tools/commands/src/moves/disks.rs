@@ -3,7 +3,7 @@
 //! Directories are compared by the bytes of their replicas, in proportion to the size of their disks. A replica moves
 //! at most once in a plan, and only to a directory that has room for it.
 
-use std::collections::BTreeSet;
+use chronik_types::SortedSet;
 
 use crate::options::partition_name::PartitionName;
 
@@ -20,7 +20,7 @@ pub struct Disk {
     /// The bytes of all its replicas.
     pub used_bytes: u64,
     /// The replicas that may move, by size.
-    pub replicas: BTreeSet<(u64, PartitionName)>,
+    pub replicas: SortedSet<(u64, PartitionName)>,
 }
 
 /// The move of a replica, between directories that are given by their indexes.

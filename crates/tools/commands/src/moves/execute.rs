@@ -3,7 +3,6 @@
 //! All state is in the cluster. An interrupted run leaves behind at most the reassignments in progress, which complete
 //! on their own. The next run plans from the state it finds.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -11,7 +10,7 @@ use anyhow::{Result, bail};
 use chronik_admin::balance::Reassignments;
 use chronik_admin::text::{byte_count, counted};
 use chronik_admin::{Client, Error, note, platform};
-use chronik_types::{ErrorCode, NodeId, PartitionIndex};
+use chronik_types::{ErrorCode, NodeId, PartitionIndex, SortedMap, SortedSet};
 use chronik_wire::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
@@ -66,12 +65,12 @@ pub fn hand_over(client: &mut Client, moves: &[Move]) -> Result<()> {
 pub fn run_moves(
     client: &mut Client,
     moves: &[Move],
-    awaited: &BTreeSet<PartitionName>,
+    awaited: &SortedSet<PartitionName>,
     at_once: usize,
     interrupted: &AtomicBool,
 ) -> Result<()> {
     let mut rest = moves;
-    let mut open: BTreeSet<PartitionName> = awaited.clone();
+    let mut open: SortedSet<PartitionName> = awaited.clone();
     let total = moves.len() + open.len();
     let mut reported = None;
     let mut stuck = 0;
@@ -138,7 +137,7 @@ fn submit_at_once(client: &mut Client, moves: &[Move]) -> Result<()> {
 }
 
 fn reassign(client: &mut Client, moves: &[Move]) -> Result<()> {
-    let mut topics: BTreeMap<&str, Vec<ReassignablePartition>> = BTreeMap::new();
+    let mut topics: SortedMap<&str, Vec<ReassignablePartition>> = SortedMap::new();
     for Move { name, to, .. } in moves {
         let replicas = to.iter().map(|id| NodeId(*id)).collect();
         let partition =
@@ -192,7 +191,7 @@ pub fn elect<'a>(
 }
 
 fn elect_at_once(client: &mut Client, names: &[&PartitionName]) -> Result<Vec<PartitionName>> {
-    let mut topics: BTreeMap<&str, Vec<PartitionIndex>> = BTreeMap::new();
+    let mut topics: SortedMap<&str, Vec<PartitionIndex>> = SortedMap::new();
     for PartitionName { topic, index } in names {
         topics.entry(topic).or_default().push(PartitionIndex(*index));
     }

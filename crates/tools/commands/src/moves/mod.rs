@@ -4,15 +4,13 @@ pub mod disks;
 pub mod execute;
 mod throttle;
 
-use std::collections::BTreeSet;
-
 use anyhow::{Result, bail};
 use chronik_admin::balance::{Survey, layout};
 use chronik_admin::text::{counted, size};
 use chronik_admin::view::{self, Cell, View};
 use chronik_admin::{Client, note};
 use chronik_metadata::planner::{self, Blocked, Cluster, Outcome, Partition, Reason};
-use chronik_types::{NodeId, PartitionIndex};
+use chronik_types::{NodeId, PartitionIndex, SortedSet};
 use serde_json::json;
 
 use crate::Printer;
@@ -37,12 +35,12 @@ pub struct Move {
 pub struct Plan {
     pub hand_over: Vec<Move>,
     pub moves: Vec<Move>,
-    in_progress: BTreeSet<PartitionName>,
+    in_progress: SortedSet<PartitionName>,
     /// The partitions that are skipped because they have no leader to copy from.
     pub left_out: Vec<PartitionName>,
     brokers: Vec<Outcome>,
     /// Set if the plan is for some partitions. The leaders of others are then left as they are.
-    only: Option<BTreeSet<PartitionName>>,
+    only: Option<SortedSet<PartitionName>>,
 }
 
 impl Move {
@@ -61,7 +59,7 @@ fn name_of(topic: &str, index: PartitionIndex) -> PartitionName {
 }
 
 /// Returns the names of the partitions that are `wanted`, which is given each with its topic.
-pub fn names(cluster: &Cluster, wanted: impl Fn(&str, &Partition) -> bool) -> BTreeSet<PartitionName> {
+pub fn names(cluster: &Cluster, wanted: impl Fn(&str, &Partition) -> bool) -> SortedSet<PartitionName> {
     let all = cluster.topics.iter().flat_map(|topic| topic.partitions.iter().map(|one| (&*topic.name, one)));
     all.filter(|(topic, one)| wanted(topic, one)).map(|(topic, one)| name_of(topic, one.index)).collect()
 }
@@ -99,7 +97,7 @@ impl Plan {
     /// The plan has a throttle, and so would lift that of other moves.
     pub fn limited_to(
         mut self,
-        only: BTreeSet<PartitionName>,
+        only: SortedSet<PartitionName>,
         survey: &Survey,
         execution: &Execution,
     ) -> Result<Plan> {
@@ -170,8 +168,8 @@ pub fn carry_out(
     // Elect preferred leaders for all partitions that need it, not only the moved ones: an earlier run may have been
     // interrupted before this step.
     let excluded = cluster.topics.iter().filter(|topic| topic.is_excluded);
-    let excluded: BTreeSet<&str> = excluded.map(|topic| &*topic.name).collect();
-    let moved: BTreeSet<&PartitionName> = plan.moves.iter().map(|one| &one.name).collect();
+    let excluded: SortedSet<&str> = excluded.map(|topic| &*topic.name).collect();
+    let moved: SortedSet<&PartitionName> = plan.moves.iter().map(|one| &one.name).collect();
     let to_elect = names(&after?, |topic, partition| {
         let name = name_of(topic, partition.index);
         let is_concerned = plan.only.as_ref().map_or(!excluded.contains(topic), |only| only.contains(&name));

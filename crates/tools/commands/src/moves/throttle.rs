@@ -8,14 +8,12 @@
 //! A throttle that somebody else has set is never changed or removed. An interrupted run could not put it back, so a
 //! command that would have to overwrite one is refused. The commands know their own lists by [`MARK`].
 
-use std::collections::BTreeMap;
-
 use anyhow::{Result, bail};
 use chronik_admin::balance::live_brokers;
 use chronik_admin::{Changes, Client, Error, Owner, Setting, Source};
 use chronik_metadata::planner::Cluster;
-use chronik_types::NodeId;
 use chronik_types::codec::STRING_BYTES_MAX;
+use chronik_types::{NodeId, SortedMap};
 
 use super::Move;
 
@@ -31,7 +29,7 @@ const MARK: &str = "2147483647:0";
 /// # Errors
 /// A broker or one of the topics has a throttle already, or the settings cannot be changed.
 pub fn limit(client: &mut Client, cluster: &Cluster, moves: &[Move], rate: u64) -> Result<bool> {
-    let mut topics: BTreeMap<&str, [Vec<String>; 2]> = BTreeMap::new();
+    let mut topics: SortedMap<&str, [Vec<String>; 2]> = SortedMap::new();
     for one in moves {
         let [from, to] = topics.entry(&one.name.topic).or_default();
         from.extend(one.from.iter().map(|id| format!("{}:{id}", one.name.index)));

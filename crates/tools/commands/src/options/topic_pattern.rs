@@ -1,9 +1,8 @@
 //! Patterns for the names of topics, such as `orders-*`.
 
-use std::collections::BTreeSet;
-
 use anyhow::{Result, bail};
 use chronik_admin::Topic;
+use chronik_types::SortedSet;
 
 /// Expands each pattern in `names` to the matching topics. Patterns never match internal topics.
 pub fn matching(names: &[String], topics: &[Topic]) -> Result<Vec<String>> {
@@ -21,7 +20,7 @@ pub fn matching(names: &[String], topics: &[Topic]) -> Result<Vec<String>> {
             found.push(name.clone());
         }
     }
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     found.retain(|name| seen.insert(name.clone()));
     Ok(found)
 }

@@ -1,6 +1,5 @@
 //! Finds the batches that were saved at a truncation, using their file names and the report next to each file.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
@@ -9,7 +8,7 @@ use chronik_admin::history::batches;
 use chronik_admin::note;
 use chronik_log::DirName;
 use chronik_records::batch::{EndTxnMarker, Record, Records, TimestampType, decompress};
-use chronik_types::{Millis, Offset};
+use chronik_types::{Millis, Offset, SortedMap, SortedSet};
 use serde_json::Value;
 
 const SUFFIX: &str = ".truncated";
@@ -153,9 +152,9 @@ pub fn records(
 }
 
 /// Returns the base offsets of the transactional batches that no commit follows.
-fn uncommitted(segments: &[PathBuf]) -> Result<BTreeSet<Offset>> {
-    let mut open = BTreeMap::<_, Vec<_>>::new();
-    let mut aborted = BTreeSet::new();
+fn uncommitted(segments: &[PathBuf]) -> Result<SortedSet<Offset>> {
+    let mut open = SortedMap::<_, Vec<_>>::new();
+    let mut aborted = SortedSet::new();
     for path in segments {
         let file = File::open(path).with_context(|| path.display().to_string())?;
         let len = file.metadata()?.len();
@@ -182,7 +181,7 @@ fn uncommitted(segments: &[PathBuf]) -> Result<BTreeSet<Offset>> {
 fn records_of(
     path: &Path,
     first: i64,
-    skipped: &BTreeSet<Offset>,
+    skipped: &SortedSet<Offset>,
     each: &mut dyn FnMut(TimestampType, &Record<'_>) -> Result<()>,
 ) -> Result<()> {
     let name = || path.display().to_string();

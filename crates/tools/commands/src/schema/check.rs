@@ -4,13 +4,12 @@
 //! schemas of other subjects. Records of a JSON Schema are validated one by one; for the other formats, the
 //! schema that each record names is compared.
 
-use std::collections::BTreeMap;
-
 use anyhow::{Result, bail};
 use chronik_admin::schemas::{Decoder, Registry, Verdict, framed, scan};
 use chronik_admin::text::counted;
 use chronik_registry::framing::Part;
 use chronik_schema::{Format, Json, Policy, Schema};
+use chronik_types::SortedMap;
 
 use super::{Target, document};
 use crate::Printer;
@@ -80,9 +79,9 @@ fn test_records(
 ) -> Result<(usize, Vec<String>)> {
     let part = if arguments.subject.ends_with("-key") { Part::Key } else { Part::Value };
     let mut decoder = Decoder::default();
-    let mut verdicts = BTreeMap::new();
+    let mut verdicts = SortedMap::new();
     let mut tested = 0;
-    let mut problems: BTreeMap<String, (usize, String)> = BTreeMap::new();
+    let mut problems: SortedMap<String, (usize, String)> = SortedMap::new();
     scan(&mut target.connect.client(), topic, Some(arguments.last.into()), |partition, record| {
         let Some(bytes) = part.of(record.key, record.value) else { return Ok(()) };
         tested += 1;

@@ -1,11 +1,10 @@
 //! `chronik schema export`: one JSON object a line, each with a `type`: `version`, `config`, `mode` or `association`.
 
-use std::collections::BTreeSet;
-
 use anyhow::Result;
 use chronik_admin::schemas::escape;
 use chronik_registry::model::name;
 use chronik_schema::Json;
+use chronik_types::SortedSet;
 
 use super::Target;
 use crate::Printer;
@@ -25,7 +24,7 @@ pub fn run(arguments: &Arguments, target: &Target, printer: &mut Printer) -> Res
             &Json::object([("type", kind.into()), ("subject", subject.into()), ("value", value)]).to_string(),
         )
     };
-    let mut scopes = BTreeSet::new();
+    let mut scopes = SortedSet::new();
     for stored in versions {
         let aliases = stored.json.get("aliases").and_then(Json::as_array).unwrap_or_default();
         scopes.extend(aliases.iter().filter_map(Json::as_str).chain([&*stored.subject]).map(str::to_owned));

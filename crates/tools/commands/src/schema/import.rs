@@ -3,7 +3,6 @@
 //! Each subject is in IMPORT mode while it is written. Nothing that the registry has is overwritten: a
 //! conflict is found before the first write. An import that failed can be run again.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail};
@@ -12,6 +11,7 @@ use chronik_admin::schemas::{Registry, Stored, escape};
 use chronik_admin::text::counted;
 use chronik_registry::model::name;
 use chronik_schema::Json;
+use chronik_types::{SortedMap, SortedSet};
 use serde_json::json;
 
 use super::Target;
@@ -72,8 +72,8 @@ pub fn run(arguments: &Arguments, target: &Target, printer: &mut Printer) -> Res
 fn missing<'a>(registry: &mut Registry, versions: &'a [Stored]) -> Result<Vec<&'a Stored>> {
     let present = registry.list("deleted=true&subjectPrefix=:*:")?;
     let id = |stored: &Stored| (name::split(&stored.subject).0.to_owned(), stored.id);
-    let by_id: BTreeMap<_, _> = present.iter().map(|stored| (id(stored), stored)).collect();
-    let by_number: BTreeMap<_, _> =
+    let by_id: SortedMap<_, _> = present.iter().map(|stored| (id(stored), stored)).collect();
+    let by_number: SortedMap<_, _> =
         present.iter().map(|stored| ((&stored.subject, stored.version), stored.id)).collect();
     let mut missing = Vec::new();
     for stored in versions {
@@ -111,7 +111,7 @@ fn is_same(registry: &mut Registry, present: &Stored, exported: &Stored) -> bool
 fn in_order(mut rest: Vec<&Stored>) -> Vec<&Stored> {
     let mut sorted = Vec::new();
     while !rest.is_empty() {
-        let pending: BTreeSet<_> =
+        let pending: SortedSet<_> =
             rest.iter().map(|stored| (stored.subject.clone(), stored.version)).collect();
         let waits = |stored: &&Stored| {
             let context = name::split(&stored.subject).0;

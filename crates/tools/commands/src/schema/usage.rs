@@ -1,13 +1,11 @@
 //! `chronik schema usage`: counts a topic's records by the schema that they name.
 
-use std::collections::BTreeMap;
-
 use anyhow::Result;
 use chronik_admin::Client;
 use chronik_admin::schemas::{Stored, framed, scan};
 use chronik_admin::view::{Cell, View};
 use chronik_registry::framing::{Identifier, Part};
-use chronik_types::Millis;
+use chronik_types::{Millis, SortedMap};
 
 use super::Target;
 use super::list::version;
@@ -27,7 +25,7 @@ pub struct Arguments {
 }
 
 /// The number of keys or values, and the newest timestamp, for each schema. `None` stands for no schema.
-pub(super) type Counts = BTreeMap<(Part, Option<Identifier>), (usize, Millis)>;
+pub(super) type Counts = SortedMap<(Part, Option<Identifier>), (usize, Millis)>;
 
 /// Counts the records that `is_counted` accepts under their schema, and the others as having none.
 pub(super) fn count(

@@ -1,8 +1,6 @@
 //! `chronik tier cat`: prints records from a bucket, without any cluster. It chooses the same lineage as a restore, but
 //! also reads what lies before a hole.
 
-use std::collections::BTreeMap;
-
 use anyhow::{Context, Result, bail, ensure};
 use chronik_admin::records::{Fetched, Position};
 use chronik_admin::restore::{READS_MAX, choose};
@@ -12,7 +10,7 @@ use chronik_records::batch::Entry;
 use chronik_tier::RemoteSegment;
 use chronik_tier::bucket::{Bucket, Error, IndexKind, Listed};
 use chronik_tier::restore::{self, Saved, aborted_later};
-use chronik_types::{Offset, PartitionIndex, ProducerId, TopicId};
+use chronik_types::{Offset, PartitionIndex, ProducerId, SortedMap, TopicId};
 use futures_util::{StreamExt, stream};
 
 use super::source::Source;
@@ -45,7 +43,7 @@ pub struct Arguments {
 }
 
 /// The transactions to skip: by producer and last offset, the first offset.
-type Aborted = BTreeMap<(ProducerId, Offset), Offset>;
+type Aborted = SortedMap<(ProducerId, Offset), Offset>;
 
 struct Cat<'a> {
     arguments: &'a Arguments,
@@ -87,7 +85,7 @@ impl Cat<'_> {
     /// Returns the topic's id and its complete segments.
     async fn list(&self) -> Result<(TopicId, Vec<Listed>)> {
         let Arguments { topic, topic_id, .. } = self.arguments;
-        let mut by_id: BTreeMap<TopicId, Vec<Listed>> = BTreeMap::new();
+        let mut by_id: SortedMap<TopicId, Vec<Listed>> = SortedMap::new();
         for one in self.bucket.list(Some(topic)).await.context("list the bucket")?.segments {
             if one.is_complete && topic_id.as_ref().is_none_or(|id| *id == one.partition.topic_id.to_string())
             {

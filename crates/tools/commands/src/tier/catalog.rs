@@ -1,6 +1,5 @@
 //! What the commands that compare a bucket with a cluster's catalog have in common.
 
-use std::collections::BTreeSet;
 use std::ops::Range;
 
 use anyhow::{Result, ensure};
@@ -8,7 +7,7 @@ use chronik_admin::Topic;
 use chronik_admin::records::CatalogReader;
 use chronik_tier::bucket::{Bucket, Listing, identity_object};
 use chronik_tier::{PartitionId, RemoteSegment, SegmentState};
-use chronik_types::Offset;
+use chronik_types::{Offset, SortedSet};
 
 /// Checks that a bucket is the store of the cluster with this catalog and these tiered topics. Any cluster may answer
 /// at the default address, and would find all of another's objects foreign.
@@ -32,7 +31,7 @@ pub async fn check_store(
         return Ok(());
     }
     // Kafka brokers give their store no identity.
-    let mut ids: BTreeSet<_> = topics.iter().map(|topic| topic.id).collect();
+    let mut ids: SortedSet<_> = topics.iter().map(|topic| topic.id).collect();
     ids.extend(catalog.all().map(|segment| segment.partition.topic_id));
     let is_known = listing.segments.iter().any(|segment| ids.contains(&segment.partition.topic_id));
     ensure!(

@@ -3,13 +3,12 @@
 //! Kafka ignores that key. Without lines of its own it takes the first local segment for the start of each log, and the
 //! remote segments are then deleted. The output can be appended to the node's file, which both kinds then start with.
 
-use std::collections::BTreeMap;
-
 use anyhow::Result;
 use chronik_admin::note;
 use chronik_config::{ListenerConfig, PLUGIN_PREFIXES, StoreConfig, TierConfig, kafka_lines};
 use chronik_net::jvm;
 use chronik_object_store::{Variables, aws_region};
+use chronik_types::SortedMap;
 
 use super::source::Source;
 use crate::Printer;
@@ -39,14 +38,14 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
 }
 
 fn lines(
-    file: &BTreeMap<String, String>,
+    file: &SortedMap<String, String>,
     config: &TierConfig,
     plugin_dir: &str,
     variables: &Variables,
-) -> Result<BTreeMap<String, String>> {
+) -> Result<SortedMap<String, String>> {
     let mut lines = kafka_lines(file)?;
     if !file.contains_key("chronik.tier.url") {
-        return Ok(BTreeMap::new());
+        return Ok(SortedMap::new());
     }
     let mut add = |key, value: Option<&str>| {
         if let Some(value) = value.filter(|_| !file.contains_key(key)) {
@@ -101,7 +100,7 @@ mod tests {
 
     #[test]
     fn with_the_lines_the_file_means_the_same_without_the_url_and_the_environment() {
-        let mut file = BTreeMap::from([("chronik.tier.url".to_owned(), "s3://logs/prod".to_owned())]);
+        let mut file = SortedMap::from([("chronik.tier.url".to_owned(), "s3://logs/prod".to_owned())]);
         let variables = [("AWS_ENDPOINT_URL", "http://minio:9000"), ("AWS_REGION", "eu")];
         let variables = Variables(variables.map(|(name, value)| (name.to_owned(), value.to_owned())).into());
         let config = TierConfig::resolve(&file).unwrap().unwrap();
@@ -109,6 +108,6 @@ mod tests {
         let same = TierConfig::from_url("s3://logs/prod?endpoint=http://minio:9000&region=eu").unwrap();
         assert_eq!(TierConfig::resolve(&added).unwrap().as_ref(), Some(&same));
         file.extend(added);
-        assert_eq!(lines(&file, &same, "/opt", &variables).unwrap(), BTreeMap::new());
+        assert_eq!(lines(&file, &same, "/opt", &variables).unwrap(), SortedMap::new());
     }
 }

@@ -5,8 +5,6 @@
 //! is read after the listing, so it has every upload that is still running, and manifests are read after that, so those
 //! of deleted segments are gone.
 
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
@@ -18,7 +16,8 @@ use chronik_admin::{At, Client, Topic, by_topic, note, platform};
 use chronik_tier::bucket::{Bucket, Error, Listed, Listing};
 use chronik_tier::restore::{self, Rebuild, Saved, SavedPartition};
 use chronik_tier::{PartitionId, RemoteSegment, SegmentId, SegmentState};
-use chronik_types::{Offset, PartitionIndex, TopicId};
+use chronik_types::sorted::Entry;
+use chronik_types::{Offset, PartitionIndex, SortedMap, SortedSet, TopicId};
 use futures_util::{StreamExt, stream};
 use serde_json::json;
 
@@ -134,7 +133,7 @@ pub fn plan(bucket: &Bucket, client: &mut Client, topic: Option<&str>) -> Result
         saved.merge(cluster);
     }
     let listings =
-        BTreeMap::from([((Arc::clone(bucket.prefix()), topic.map(str::to_owned)), by_partition(listing))]);
+        SortedMap::from([((Arc::clone(bucket.prefix()), topic.map(str::to_owned)), by_partition(listing))]);
     let mut survey = Survey { bucket, topic, listings, settled, saved };
     let mut plans = Vec::new();
     for TieredTopic { topic, is_compacted, .. } in &topics {
@@ -157,7 +156,7 @@ pub fn plan(bucket: &Bucket, client: &mut Client, topic: Option<&str>) -> Result
 }
 
 /// The complete segments under one prefix.
-type ByPartition = BTreeMap<(TopicId, PartitionIndex), Vec<Listed>>;
+type ByPartition = SortedMap<(TopicId, PartitionIndex), Vec<Listed>>;
 
 fn by_partition(listing: Listing) -> ByPartition {
     let mut all = ByPartition::new();
@@ -171,9 +170,9 @@ struct Survey<'a> {
     bucket: &'a Bucket,
     topic: Option<&'a str>,
     /// By prefix, and by name if only one topic is wanted: an undeleted topic has objects under its former name.
-    listings: BTreeMap<(Arc<str>, Option<String>), ByPartition>,
+    listings: SortedMap<(Arc<str>, Option<String>), ByPartition>,
     /// The segments that were finished before the bucket was listed.
-    settled: BTreeSet<SegmentId>,
+    settled: SortedSet<SegmentId>,
     saved: Saved,
 }
 
@@ -187,10 +186,10 @@ impl Survey<'_> {
         is_compacted: bool,
     ) -> Result<Plan> {
         let finished = || known.iter().filter(|one| one.state == SegmentState::CopyFinished);
-        let ids: BTreeSet<SegmentId> = known.iter().map(|segment| segment.id).collect();
+        let ids: SortedSet<SegmentId> = known.iter().map(|segment| segment.id).collect();
         let mut own =
             self.listed(self.bucket.prefix(), &partition.topic, partition.topic_id, partition.index).await?;
-        let mut present: BTreeSet<SegmentId> = own.iter().map(|listed| listed.id).collect();
+        let mut present: SortedSet<SegmentId> = own.iter().map(|listed| listed.id).collect();
         own.retain(|listed| !ids.contains(&listed.id));
         let mut found = describe(self.bucket, &own).await?;
         self.saved.merge_partition(

@@ -3,7 +3,6 @@
 //! The brokers do the copying, as long as the topic's uploads are off and it is marked for recall. The command
 //! sets both and asks every replica until it has the whole log, so it can be interrupted and run again.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -11,7 +10,7 @@ use chronik_admin::text::{counted, size};
 use chronik_admin::tier::{self, ENABLE_KEY, TierState, TieredTopic, tiered};
 use chronik_admin::{Client, Owner, Topic, note, platform};
 use chronik_log::staging_room;
-use chronik_types::{NodeId, PartitionIndex};
+use chronik_types::{NodeId, PartitionIndex, SortedMap, SortedSet};
 use chronik_wire::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use chronik_wire::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 use serde_json::json;
@@ -52,7 +51,7 @@ struct Survey {
     recalled: usize,
     missing_bytes: u64,
     /// What keeps the recall from finishing.
-    obstacles: BTreeSet<String>,
+    obstacles: SortedSet<String>,
 }
 
 /// Runs `chronik tier recall`.
@@ -113,7 +112,7 @@ fn report(printer: &mut Printer, name: &str, state: &str, text: &str) -> Result<
 /// Waits until all replicas are in sync and have the whole log. Each new obstacle is printed to stderr.
 fn wait(client: &mut Client, topic: &Topic, bytes: u64) -> Result<()> {
     let mut progress = Progress::new(Some(bytes));
-    let mut told = BTreeSet::new();
+    let mut told = SortedSet::new();
     loop {
         // Another command may have overwritten the list.
         client.set_recall(topic.id, true)?;
@@ -135,7 +134,7 @@ fn survey(client: &mut Client, known: &Topic) -> Result<Survey> {
     let topic = client.topic(&known.name, false)?;
     ensure!(topic.id == known.id, "topic {} was deleted and created again", topic.name);
     let mut survey = Survey::default();
-    let mut brokers = BTreeMap::<i32, Vec<PartitionIndex>>::new();
+    let mut brokers = SortedMap::<i32, Vec<PartitionIndex>>::new();
     for partition in &topic.partitions {
         for &broker in &partition.replicas {
             survey.replicas += 1;
@@ -169,7 +168,7 @@ impl Survey {
             obstacle("does not run Chronik with tiered storage".to_owned());
             return;
         };
-        let mut missing = BTreeMap::new();
+        let mut missing = SortedMap::new();
         for replica in &tier.replicas {
             self.recalled += usize::from(replica.is_recalled);
             let bytes = u64::try_from(replica.missing_bytes).ok();

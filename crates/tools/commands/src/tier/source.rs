@@ -1,6 +1,5 @@
 //! The options that name an object store, for the commands that work on it without a cluster.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result};
@@ -9,6 +8,7 @@ use chronik_config::TierConfig;
 use chronik_config_loader as loader;
 use chronik_object_store as store;
 use chronik_tier::bucket::{Bucket, Workers};
+use chronik_types::SortedMap;
 
 #[derive(clap::Args)]
 #[group(required = true, multiple = true)]
@@ -24,7 +24,7 @@ pub struct Source {
 
 impl Source {
     /// Returns the settings of the file, with the URL on top.
-    pub fn settings(&self) -> Result<BTreeMap<String, String>> {
+    pub fn settings(&self) -> Result<SortedMap<String, String>> {
         let mut settings = self.config.as_deref().map(loader::read).transpose()?.unwrap_or_default();
         settings.extend(self.url.clone().map(|url| ("chronik.tier.url".to_owned(), url)));
         Ok(settings)

@@ -3,8 +3,6 @@
 //! The cluster goes on uploading and deleting meanwhile. So the catalog is read before and after the bucket: a segment
 //! is at fault only if it was finished both times, and an object is foreign only if it was named neither time.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use anyhow::{Context, Result, ensure};
 use chronik_admin::records::CatalogReader;
 use chronik_admin::restore::READS_MAX;
@@ -14,7 +12,7 @@ use chronik_admin::{At, Client, Topic, by_topic};
 use chronik_runtime::store::Object;
 use chronik_tier::bucket::{Bucket, Error};
 use chronik_tier::{PartitionId, RemoteSegment, SegmentId, SegmentState};
-use chronik_types::{Offset, PartitionIndex};
+use chronik_types::{Offset, PartitionIndex, SortedMap, SortedSet};
 use futures_util::{StreamExt, stream};
 use serde::Serialize;
 
@@ -115,7 +113,7 @@ fn examine(arguments: &Arguments) -> Result<Report> {
     let mut catalog = CatalogReader::default();
     let read_catalog = |catalog: &mut CatalogReader,
                         client: &mut Client|
-     -> Result<BTreeMap<SegmentId, RemoteSegment>> {
+     -> Result<SortedMap<SegmentId, RemoteSegment>> {
         catalog.catch_up(client)?;
         let is_wanted =
             |one: &RemoteSegment| arguments.topic.as_ref().is_none_or(|name| **name == *one.partition.topic);
@@ -124,9 +122,9 @@ fn examine(arguments: &Arguments) -> Result<Report> {
     let before = read_catalog(&mut catalog, &mut client)?;
     let listing = client.block_on(bucket.list(arguments.topic.as_deref())).context("list the bucket")?;
     client.block_on(check_store(&bucket, &listing, &catalog, &topics))?;
-    let mut named: BTreeSet<SegmentId> = read_catalog(&mut catalog, &mut client)?.into_keys().collect();
+    let mut named: SortedSet<SegmentId> = read_catalog(&mut catalog, &mut client)?.into_keys().collect();
     named.extend(before.keys());
-    let objects: BTreeMap<SegmentId, &[Object]> =
+    let objects: SortedMap<SegmentId, &[Object]> =
         listing.segments.iter().map(|one| (one.id, &one.objects[..])).collect();
     // A restored segment that lies below its start has no objects.
     let has_objects =

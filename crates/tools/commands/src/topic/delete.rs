@@ -3,7 +3,6 @@
 //! Topics that match a pattern are only listed, unless `--execute` is given.
 //! The cluster keeps deleted topics for a while, unless `--purge` is given.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
@@ -13,7 +12,7 @@ use chronik_admin::text::{named, time};
 use chronik_admin::undelete;
 use chronik_admin::view::View;
 use chronik_admin::{Client, Error, note};
-use chronik_types::{ErrorCode, TopicId};
+use chronik_types::{ErrorCode, SortedSet, TopicId};
 use serde_json::json;
 
 use crate::Printer;
@@ -77,7 +76,7 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     let deleted = if arguments.names.iter().any(is_pattern) {
         delete_in_bulk(&mut client, &names)
     } else {
-        BTreeSet::new()
+        SortedSet::new()
     };
     // What is deleted already is reported first, since a failure may end the report.
     names.sort_by_key(|name| !deleted.contains(name));
@@ -121,7 +120,7 @@ fn kept(
     names: &[String],
     are_needed: bool,
 ) -> Result<Option<Vec<undelete::Deleted>>, Error> {
-    let names = BTreeSet::from_iter(names);
+    let names = SortedSet::from_iter(names);
     let all = if are_needed {
         Some(undelete::list(&mut client.another())?)
     } else {
@@ -140,7 +139,7 @@ fn note_time(mut gone: Vec<String>, kept: &[undelete::Deleted]) {
             if kept.len() == 1 { &first.name } else { "NAME" }
         );
     }
-    let kept: BTreeSet<_> = kept.iter().map(|one| &one.name).collect();
+    let kept: SortedSet<_> = kept.iter().map(|one| &one.name).collect();
     gone.retain(|name| !kept.contains(name));
     if !gone.is_empty() {
         note!("not kept, so it cannot be undeleted: {}", named(&gone));
@@ -176,8 +175,8 @@ fn purge_one(arguments: &Arguments, client: &mut Client, printer: &mut Printer) 
 }
 
 /// Deletes topics with few requests, and returns those that were deleted.
-fn delete_in_bulk(client: &mut Client, names: &[String]) -> BTreeSet<String> {
-    let mut deleted = BTreeSet::new();
+fn delete_in_bulk(client: &mut Client, names: &[String]) -> SortedSet<String> {
+    let mut deleted = SortedSet::new();
     for part in names.chunks(DELETED_AT_ONCE) {
         match client.delete_topics(&part.iter().map(String::as_str).collect::<Vec<_>>()) {
             Ok(done) => deleted.extend(done),

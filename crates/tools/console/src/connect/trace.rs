@@ -4,13 +4,13 @@
 //! replaced with its key, except those of a few keys of Connect itself. What a config provider supplies (`${file:...}`)
 //! only the worker knows. The traces of such a connector keep their classes and frames, and lose their messages.
 
-use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+use chronik_types::SortedMap;
 use regex::Regex;
 
 /// A connector's configuration.
-pub(super) type Settings = BTreeMap<String, Option<String>>;
+pub(super) type Settings = SortedMap<String, Option<String>>;
 
 const PUBLIC_KEYS: [&str; 9] = [
     "name",
@@ -50,7 +50,7 @@ fn pattern(text: &str) -> Regex {
 }
 
 /// The texts to replace, each with its key; `None` if they are not all known.
-pub(super) struct Redactor<'a>(Option<BTreeMap<String, &'a str>>);
+pub(super) struct Redactor<'a>(Option<SortedMap<String, &'a str>>);
 
 impl<'a> Redactor<'a> {
     pub(super) fn new(settings: Option<&'a Settings>) -> Redactor<'a> {
@@ -84,9 +84,9 @@ pub(super) fn root_cause(trace: &str) -> &str {
 }
 
 /// Returns the forms in which a message may quote the values: whole or in parts, escaped for a URL or unescaped.
-fn texts(settings: &Settings) -> BTreeMap<String, &str> {
+fn texts(settings: &Settings) -> SortedMap<String, &str> {
     let is_separator = |letter: char| letter.is_whitespace() || "\"'\\,;:=&?@/{}()[]<>".contains(letter);
-    let mut texts = BTreeMap::new();
+    let mut texts = SortedMap::new();
     for (key, value) in settings.iter().filter(|(key, _)| !PUBLIC_KEYS.contains(&key.as_str())) {
         let value = value.as_deref().unwrap_or_default().trim();
         if ["", "true", "false"].contains(&value) {
@@ -109,7 +109,7 @@ fn texts(settings: &Settings) -> BTreeMap<String, &str> {
 }
 
 /// Everything is found before anything is replaced or cut off, since either could leave a part of a secret.
-fn redact_message(message: &str, texts: &BTreeMap<String, &str>) -> String {
+fn redact_message(message: &str, texts: &SortedMap<String, &str>) -> String {
     let shown = &message[..message.floor_char_boundary(LINE_BYTES_MAX)];
     let mut labels: Vec<Option<&str>> = vec![None; shown.len()];
     let mut found = Vec::new();

@@ -2,7 +2,6 @@
 //! refusal, or of an answer that cannot be parsed, is never passed on.
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
 
 use anyhow::{Context, Result};
 use axum::http::StatusCode;
@@ -11,8 +10,8 @@ use bytes::Bytes;
 use chronik_config::ConnectConfig;
 use chronik_net::url::{self, Body, Limits};
 use chronik_runtime::audit::{AuditRecord, Outcome};
-use chronik_types::ErrorCode;
 use chronik_types::acl::Operation;
+use chronik_types::{ErrorCode, SortedMap};
 use serde::Deserialize;
 
 use super::trace::{Redactor, Settings};
@@ -114,7 +113,7 @@ impl<'a> Worker<'a> {
     }
 
     /// Returns all connectors by their names.
-    pub(super) fn connectors(&self) -> Result<BTreeMap<String, Connector>> {
+    pub(super) fn connectors(&self) -> Result<SortedMap<String, Connector>> {
         let answer = self.send("GET", "/connectors?expand=status&expand=info")?;
         self.visit.visitor.keep(answer.len())?;
         let advice = "has answered, but not with a list of connectors; check chronik.console.connect.url";

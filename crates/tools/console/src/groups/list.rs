@@ -1,6 +1,5 @@
 //! `/groups`: all groups with their lag, the largest first. With `by=topic`, a group has a row for each of its topics.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -8,6 +7,7 @@ use chronik_admin::group::{self, Listed, Totals};
 use chronik_admin::platform;
 use chronik_admin::text::named;
 use chronik_admin::view::{Cell, View};
+use chronik_types::SortedMap;
 use maud::{Markup, html};
 
 use super::lag::{self, GroupLag, Lag};
@@ -55,7 +55,7 @@ pub(crate) fn list(visit: &Visit) -> Result<Answer> {
     Ok(Answer::Page(page::frame(visit, "Groups", &body)))
 }
 
-fn by_group(visit: &Visit, groups: &[Listed], totals: &BTreeMap<String, Totals>) -> Markup {
+fn by_group(visit: &Visit, groups: &[Listed], totals: &SortedMap<String, Totals>) -> Markup {
     let none = Totals::new();
     let lag = |listed: &Listed| Lag::of_group(&listed.group, totals.get(&listed.group).unwrap_or(&none));
     let rows: Vec<_> = groups.iter().map(|listed| GroupLag { listed, lag: lag(listed) }).collect();
@@ -79,7 +79,7 @@ fn by_group(visit: &Visit, groups: &[Listed], totals: &BTreeMap<String, Totals>)
     }
 }
 
-fn by_topic(visit: &Visit, totals: &BTreeMap<String, Totals>) -> Markup {
+fn by_topic(visit: &Visit, totals: &SortedMap<String, Totals>) -> Markup {
     let rows: Vec<Lag> = totals.iter().flat_map(|(group, totals)| Lag::by_topic(group, totals)).collect();
     let table = Table::new(visit, "", View::of(&rows))
         .column("Topic", Cell::Topic, Lag::topic)

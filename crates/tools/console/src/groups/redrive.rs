@@ -1,11 +1,11 @@
 //! `/group/redrive`: shows which dead letters of a share group would be put back, and puts them back.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use anyhow::{Context, Result};
 use chronik_admin::queue::{Author, Outcome, Redrive, TOPIC_KEY, dead_letter_topic};
 use chronik_admin::text::joined;
+use chronik_types::{SortedMap, SortedSet};
 use maud::html;
 
 use crate::parts::{command, confirm, counted, quoted};
@@ -21,9 +21,9 @@ struct Tally {
     dead_letter_topic: String,
     put_back: usize,
     without_headers: usize,
-    topics: BTreeSet<String>,
+    topics: SortedSet<String>,
     /// How many letters cannot be put back, by the reason.
-    skipped: BTreeMap<&'static str, usize>,
+    skipped: SortedMap<&'static str, usize>,
     /// Whether all letters were read.
     is_complete: bool,
 }

@@ -1,13 +1,11 @@
 //! `/group`: a group's lag with its history, by topic and by partition; its members, and its settings.
 
-use std::collections::BTreeMap;
-
 use anyhow::Result;
 use chronik_admin::group::{self, Described, Kind, Member, Row, Total, Totals, sum_by_topic};
 use chronik_admin::queue::status;
 use chronik_admin::text::time;
 use chronik_admin::view::{self, Cell, View};
-use chronik_types::Millis;
+use chronik_types::{Millis, SortedMap};
 use maud::{Markup, html};
 
 use super::lag::{Lag, state};
@@ -85,7 +83,7 @@ fn chart(trend: &Trend) -> Markup {
     } }
 }
 
-fn own_settings(settings: &BTreeMap<String, String>) -> Markup {
+fn own_settings(settings: &SortedMap<String, String>) -> Markup {
     html! { section.settings { h2 { "Settings" }
         div.scroll { table {
             thead { tr { th { "Setting" } th { "Value" } } }

@@ -1,7 +1,6 @@
 //! Turns metadata records from the change feed into short sentences for the history page.
 
-use std::collections::BTreeMap;
-
+use chronik_types::SortedMap;
 use serde_json::Value;
 
 /// The description of one metadata record.
@@ -23,7 +22,7 @@ pub(crate) struct PartitionChange {
 }
 
 /// Topic names by topic id. Topic records add to the map as they are read.
-pub(crate) type Names = BTreeMap<String, String>;
+pub(crate) type Names = SortedMap<String, String>;
 
 /// Describes the change that the record makes.
 pub(crate) fn describe(record: &Value, names: &mut Names) -> Event {

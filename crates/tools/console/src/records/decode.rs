@@ -4,8 +4,6 @@
 //! registry has and that the payload matches to the last byte; text; a number, which is only a guess; binary.
 
 use std::cell::{OnceCell, RefCell};
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use chronik_admin::records::{InternalRecord, without_schema};
@@ -14,6 +12,8 @@ use chronik_records::batch::Record;
 use chronik_registry::Version;
 use chronik_registry::framing::{Framed, Identifier, Part, Reading};
 use chronik_schema::{Json, Notation};
+use chronik_types::SortedMap;
+use chronik_types::sorted::Entry;
 
 use super::format::{Format, notation};
 use crate::node::{LocalSchemas, ParsedVersion};
@@ -124,7 +124,7 @@ pub(crate) struct Decoder<'a> {
     /// Loaded for the first record that seems to name a schema. The error says why there are none.
     schemas: OnceCell<Result<Box<dyn LocalSchemas>, String>>,
     /// The schemas that records have named so far.
-    named: RefCell<BTreeMap<(Part, Identifier), ParsedVersion>>,
+    named: RefCell<SortedMap<(Part, Identifier), ParsedVersion>>,
 }
 
 impl<'a> Decoder<'a> {

@@ -14,14 +14,13 @@ mod search;
 mod view;
 pub(crate) mod write;
 
-use std::collections::BTreeMap;
-
 use anyhow::{Context, Result, anyhow};
 use chronik_admin::group::Offsets;
 use chronik_admin::records::{From, Position, Span, positions};
 use chronik_admin::text::{format_error, time};
 use chronik_admin::{Client, Error, Isolation, Topic};
 use chronik_registry::framing::Part;
+use chronik_types::SortedMap;
 use maud::{Markup, html};
 
 use super::parts::{command, count, quoted, with_code};
@@ -217,7 +216,7 @@ fn offsets(text: &str) -> impl Iterator<Item = (i32, i64)> {
     pairs.filter_map(|(partition, offset)| Some((partition.parse().ok()?, offset.parse().ok()?)))
 }
 
-fn read_next(text: &str) -> BTreeMap<i32, i64> {
+fn read_next(text: &str) -> SortedMap<i32, i64> {
     offsets(text).collect()
 }
 
@@ -429,7 +428,7 @@ mod tests {
             [Position { partition: 0, next: 15, end: 20 }, Position { partition: 3, next: 1, end: 1 }];
         assert_eq!(write_next(&places), "0:15,3:1");
         assert_eq!(read_next("0:15,3:1"), [(0, 15), (3, 1)].into());
-        assert_eq!(read_next("x,1:,:2,5"), BTreeMap::new());
+        assert_eq!(read_next("x,1:,:2,5"), SortedMap::new());
     }
 
     #[test]

@@ -4,12 +4,13 @@
 //! closed. A step has rounds, and a round reads one window of offsets from each partition. A log can only be read
 //! forwards, so a window counts only if it was read to its end; its size adapts to the time that this takes.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use chronik_admin::Client;
 use chronik_admin::records::Position;
+use chronik_types::SortedMap;
 use maud::{Markup, html};
 
 use super::read::{Found, Reading};
@@ -66,7 +67,7 @@ impl Search {
     pub(super) fn of(visit: &Visit, ranges: Vec<Position>, is_backward: bool) -> Result<Search> {
         let mut ranges = VecDeque::from(ranges);
         if !visit.field("rest").is_empty() {
-            let mut all: BTreeMap<_, _> = ranges.into_iter().map(|range| (range.partition, range)).collect();
+            let mut all: SortedMap<_, _> = ranges.into_iter().map(|range| (range.partition, range)).collect();
             let rest = offsets(visit.field("rest")).filter_map(|(partition, offset)| {
                 let range = all.remove(&partition)?;
                 Some(if is_backward {

@@ -1,7 +1,6 @@
 //! `/topics`: the list of topics. Internal topics are listed only on request, and are counted apart.
 
 use std::cell::OnceCell;
-use std::collections::BTreeMap;
 
 use anyhow::Result;
 use chronik_admin::mirror::{self, MirroredTopic};
@@ -10,6 +9,7 @@ use chronik_admin::sizes::{self, records};
 use chronik_admin::table::MODE_KEY;
 use chronik_admin::view::{self, Cell};
 use chronik_admin::{Client, Topic};
+use chronik_types::SortedMap;
 use maud::{Markup, html};
 
 use super::state;
@@ -42,8 +42,8 @@ pub(crate) fn list(visit: &Visit) -> Result<Answer> {
         counts.get_or_init(|| records(&mut client, &topics));
     }
     let count = |topic: &Topic| counts.get()?.get(&topic.name).copied();
-    let mirrored: OnceCell<BTreeMap<String, MirroredTopic>> = OnceCell::new();
-    let features: OnceCell<BTreeMap<String, Markup>> = OnceCell::new();
+    let mirrored: OnceCell<SortedMap<String, MirroredTopic>> = OnceCell::new();
+    let features: OnceCell<SortedMap<String, Markup>> = OnceCell::new();
     let table = Table::new(visit, "", view::topics::list(&topics, &count, &size))
         .draw("Topic", |topic| {
             html! {
@@ -81,7 +81,7 @@ pub(crate) fn list(visit: &Visit) -> Result<Answer> {
 }
 
 /// Renders what sets each topic apart from a plain log, as far as the visitor may read its settings.
-fn feature_marks(client: &mut Client, topics: &[Topic]) -> BTreeMap<String, Markup> {
+fn feature_marks(client: &mut Client, topics: &[Topic]) -> SortedMap<String, Markup> {
     let names: Vec<&str> = topics.iter().map(|topic| &*topic.name).collect();
     let all =
         client.topic_values(&names, &[POLICY_KEY, TIERED_KEY, TARGET_KEY, MODE_KEY]).unwrap_or_default();

@@ -1,12 +1,11 @@
 //! The tabs of a topic beside its records: consumers, producers, partitions, table and settings.
 
-use std::collections::BTreeMap;
-
 use anyhow::Result;
 use chronik_admin::sizes::of_partitions;
 use chronik_admin::text::joined;
 use chronik_admin::view::{self, Cell};
 use chronik_admin::{Client, Error, Owner, Partition, Topic};
+use chronik_types::SortedMap;
 use maud::{Markup, html};
 
 use super::{header, tiering, traffic};
@@ -25,18 +24,18 @@ pub(crate) fn find(client: &mut Client, name: &str) -> Result<Topic, Error> {
 }
 
 /// Returns the size in bytes of each partition that its leader reports.
-pub(crate) fn sizes(client: &mut Client, topic: &Topic) -> BTreeMap<i32, i64> {
+pub(crate) fn sizes(client: &mut Client, topic: &Topic) -> SortedMap<i32, i64> {
     let known = of_partitions(client, std::slice::from_ref(topic)).into_values().flatten();
     known.map(|(index, bytes)| (index, bytes as i64)).collect()
 }
 
 /// Returns the start and end offset of each partition whose leader responds.
-pub(crate) fn offsets(client: &mut Client, topic: &Topic) -> BTreeMap<i32, (i64, i64)> {
+pub(crate) fn offsets(client: &mut Client, topic: &Topic) -> SortedMap<i32, (i64, i64)> {
     chronik_admin::sizes::offsets(client, std::slice::from_ref(topic)).into_values().flatten().collect()
 }
 
 /// Renders a warning if a count of records from these `offsets` leaves partitions out.
-pub(super) fn uncounted(topic: &Topic, offsets: &BTreeMap<i32, (i64, i64)>) -> Markup {
+pub(super) fn uncounted(topic: &Topic, offsets: &SortedMap<i32, (i64, i64)>) -> Markup {
     let missing = topic.partitions.len().saturating_sub(offsets.len());
     html! { @if missing > 0 {
         p.bad { "There may be many more: " (counted(missing, "partition")) " could not be counted." }

@@ -3,7 +3,6 @@
 //! Kafka's protocol names only idempotent and transactional producers, and only by their ids. A producer's rate is the
 //! growth of its sequence numbers.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronik_admin::group::{self, Listed};
@@ -11,7 +10,7 @@ use chronik_admin::text::time;
 use chronik_admin::view::{Cell, View};
 use chronik_admin::{Client, Error, Topic, platform, transactions};
 use chronik_net::clock;
-use chronik_types::Millis;
+use chronik_types::{Millis, SortedMap};
 use maud::{Markup, html};
 
 use crate::groups::{self, GroupLag, Lag};
@@ -66,7 +65,7 @@ fn find_producers(client: &mut Client, topic: &Topic) -> Result<Vec<Producer>, E
     let first = Topic { name: topic.name.clone(), partitions, ..*topic };
     let mut states = client.producers(&[first], |_| true)?;
     states.sort_by_key(|one| one.producer.producer_epoch);
-    let mut by_id: BTreeMap<i64, Producer> = BTreeMap::new();
+    let mut by_id: SortedMap<i64, Producer> = SortedMap::new();
     for state in states.into_iter().map(|one| one.producer) {
         let producer = by_id.entry(state.producer_id.0).or_default();
         if producer.epoch != state.producer_epoch {

@@ -6,7 +6,6 @@
 
 mod age;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +22,7 @@ use chronik_runtime::metrics::{Family, Page};
 use chronik_runtime::owner::Owner;
 use chronik_runtime::wait::unless;
 use chronik_types::share::SharePartitionKey;
-use chronik_types::{Millis, Name, Offset, PartitionIndex, TopicId};
+use chronik_types::{Millis, Name, Offset, PartitionIndex, SortedMap, SortedSet, TopicId};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 
@@ -46,7 +45,7 @@ type Key = (TopicId, PartitionIndex);
 
 /// What the previous scrape has found, by group and partition.
 #[derive(Default)]
-pub(crate) struct Ages(Mutex<BTreeMap<(Name, Key), Age>>);
+pub(crate) struct Ages(Mutex<SortedMap<(Name, Key), Age>>);
 
 /// Where a group is in a partition.
 #[derive(Clone, Copy)]
@@ -119,7 +118,7 @@ impl Listing {
                 self.left_out += offsets.len();
                 continue;
             }
-            let names: BTreeSet<&Name> = offsets.iter().map(|(topic, ..)| topic).collect();
+            let names: SortedSet<&Name> = offsets.iter().map(|(topic, ..)| topic).collect();
             for topic in names.into_iter().filter_map(|name| cluster.topic_named(name)) {
                 for &index in topic.partitions.keys() {
                     let committed =
@@ -200,7 +199,7 @@ impl Coordinators {
         let rows = &mut listing.rows;
         // Positions come first, so that no end offset is older than the position that it is compared with.
         self.find_share_starts(rows).await;
-        let keys: BTreeSet<Key> = rows.iter().map(|row| row.key).collect();
+        let keys: SortedSet<Key> = rows.iter().map(|row| row.key).collect();
         let ends = self.end_offsets(keys.into_iter().collect());
         let ends = unless(ends, env.sleep(ENDS_TIME)).await.unwrap_or_default();
         let previous = std::mem::take(&mut *self.ages.0.lock());
@@ -250,12 +249,12 @@ impl Coordinators {
     }
 
     async fn find_log_starts(&self, rows: &mut [Row]) {
-        let keys: BTreeSet<Key> = rows.iter().filter(|row| row.needs_start()).map(|row| row.key).collect();
+        let keys: SortedSet<Key> = rows.iter().filter(|row| row.needs_start()).map(|row| row.key).collect();
         let wanted: Vec<_> = keys.iter().map(|(id, index)| TopicRef::Id(*id).partition(*index)).collect();
         let once = Retry { timeout: Some(STEP_TIME), abandons_calls: true, ..Retry::NEVER };
         let client = self.cluster.topic_client(USER);
         let starts = client.offsets(&wanted, Lookup::at(EARLIEST), once).await;
-        let starts: BTreeMap<Key, _> = keys.into_iter().zip(starts).collect();
+        let starts: SortedMap<Key, _> = keys.into_iter().zip(starts).collect();
         for row in rows {
             row.start = starts.get(&row.key).and_then(|start| start.as_ref().ok().copied());
         }

@@ -1,6 +1,5 @@
 //! Turns share state calls into the requests with keys 83 to 87, and their responses into replies.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +8,7 @@ use chronik_coordinator::share_state::{
     Call, Outcome, StateReply, StateRequest, StoredState, Summary, Write,
 };
 use chronik_types::share::{DeliveryState, StateBatch};
-use chronik_types::{ErrorCode, LeaderEpoch, PartitionIndex, TopicId};
+use chronik_types::{ErrorCode, LeaderEpoch, PartitionIndex, SortedMap, TopicId};
 use chronik_wire::ApiKey;
 use chronik_wire::messages::{
     DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ReadShareGroupStateRequest,
@@ -21,7 +20,7 @@ use chronik_wire::messages::{
 use futures_util::future::BoxFuture;
 
 /// The outcomes in a response.
-pub(super) type Answers = BTreeMap<(TopicId, PartitionIndex), Outcome>;
+pub(super) type Answers = SortedMap<(TopicId, PartitionIndex), Outcome>;
 
 /// Returns the API that carries a call.
 pub(super) fn api(call: &Call) -> ApiKey {
@@ -43,7 +42,7 @@ pub(super) fn send(
     // The five requests have the same shape, but no types in common.
     macro_rules! exchange {
         ($request:ident, $module:ident::$topic:ident, |$index:ident, $call:pat_param| $data:expr, |$result:pat_param| $reply:expr) => {{
-            let mut topics = BTreeMap::<TopicId, Vec<_>>::new();
+            let mut topics = SortedMap::<TopicId, Vec<_>>::new();
             for StateRequest { key, call } in calls {
                 let ($index, $call) = (key.partition, call) else {
                     unreachable!("a request has one kind of call")

@@ -4,7 +4,6 @@
 //! kind of call, and repeats that until the outbox is empty. Few such rounds are in flight at a time, so the calls of
 //! a busy broker share requests without a timer.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,7 +14,7 @@ use chronik_metadata::cluster::ClusterState;
 use chronik_runtime::line_limit::LineLimit;
 use chronik_runtime::pending_reply::PendingReply;
 use chronik_runtime::wait::unless;
-use chronik_types::{ErrorCode, NodeId, PartitionIndex};
+use chronik_types::{ErrorCode, NodeId, PartitionIndex, SortedMap};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 
@@ -33,7 +32,7 @@ const NETWORK_MAX: Duration = Duration::from_secs(5);
 /// The calls that wait to be sent, by coordinator. Those that have none wait under [`NodeId::NONE`].
 #[derive(Default)]
 pub(crate) struct Outboxes {
-    by_broker: Mutex<BTreeMap<NodeId, Outbox>>,
+    by_broker: Mutex<SortedMap<NodeId, Outbox>>,
     refusals: LineLimit,
 }
 
@@ -149,8 +148,8 @@ async fn send_round(coordinators: &Coordinators, to: NodeId, calls: &[Queued]) {
 /// Sorts calls into requests. A request has one group and one kind of call, and names a share partition once, because
 /// its response tells results apart by nothing else.
 fn into_requests(calls: &[Queued]) -> Vec<Vec<&Queued>> {
-    let mut seen = BTreeMap::<_, usize>::new();
-    let mut requests = BTreeMap::<_, Vec<_>>::new();
+    let mut seen = SortedMap::<_, usize>::new();
+    let mut requests = SortedMap::<_, Vec<_>>::new();
     for call in calls {
         let key = &call.request.key;
         let turn = *seen.entry(key).and_modify(|turn| *turn += 1).or_default();

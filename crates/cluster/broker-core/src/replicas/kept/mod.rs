@@ -4,7 +4,6 @@
 mod calls;
 mod space;
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,7 +13,7 @@ use chronik_log::{Bounds, KeptEnd, KeptFolder, LogError, LogOptions};
 use chronik_metadata::cluster::Topic;
 use chronik_metadata::image::{MetadataImage, Published};
 use chronik_replica::dirs::Dir;
-use chronik_types::{Millis, Offset, PartitionIndex, TopicId, TopicPartition};
+use chronik_types::{Millis, Offset, PartitionIndex, SortedMap, TopicId, TopicPartition};
 use parking_lot::Mutex;
 use uuid::Uuid;
 
@@ -53,7 +52,7 @@ struct Closed {
 }
 
 /// Closed logs by the index of their directory.
-type ByDir = BTreeMap<usize, Vec<Closed>>;
+type ByDir = SortedMap<usize, Vec<Closed>>;
 
 impl KeptLog {
     /// Recovers the log, unless that was done. Returns `None` if it is gone. Blocks.
@@ -211,7 +210,7 @@ impl Reconcile {
     fn put_back(&mut self, image: &MetadataImage, topic: &Topic, logs: &[Arc<KeptLog>]) {
         let options = Arc::clone(&self.settings_of(image, topic).log);
         let dirs = Arc::clone(&self.dirs);
-        let mut ready = BTreeMap::<usize, Vec<_>>::new();
+        let mut ready = SortedMap::<usize, Vec<_>>::new();
         for log in logs {
             let name = TopicPartition { topic: topic.name.clone(), partition: log.partition };
             if topic.partition(log.partition).is_none_or(|one| !one.replicas.contains(&self.node)) {
@@ -278,8 +277,8 @@ impl Reconcile {
     }
 
     /// Stops keeping logs. Returns the folders to remove and their size, by directory.
-    fn give_up(&self, logs: Vec<Arc<KeptLog>>) -> BTreeMap<usize, (Vec<PathBuf>, u64)> {
-        let mut given_up = BTreeMap::<usize, (Vec<PathBuf>, u64)>::new();
+    fn give_up(&self, logs: Vec<Arc<KeptLog>>) -> SortedMap<usize, (Vec<PathBuf>, u64)> {
+        let mut given_up = SortedMap::<usize, (Vec<PathBuf>, u64)>::new();
         for log in logs {
             let dir = &self.dirs[log.dir];
             dir.removed_bytes.fetch_sub(log.bytes, Ordering::Relaxed);

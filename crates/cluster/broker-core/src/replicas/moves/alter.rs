@@ -1,6 +1,5 @@
 //! Starts, redirects and cancels moves on request.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +7,7 @@ use chronik_log::{DirKind, DirName, FutureLog};
 use chronik_metadata::image::MetadataImage;
 use chronik_replica::moves::Move;
 use chronik_replica::partition::Partition;
-use chronik_types::{ErrorCode, TopicPartition};
+use chronik_types::{ErrorCode, SortedMap, TopicPartition};
 use uuid::Uuid;
 
 use crate::replicas::Replicas;
@@ -17,10 +16,10 @@ use crate::replicas::Replicas;
 const ASSIGNMENT_WAIT: Duration = Duration::from_secs(5);
 
 /// The index of the wanted log directory, by partition.
-type Wanted = BTreeMap<TopicPartition, usize>;
+type Wanted = SortedMap<TopicPartition, usize>;
 
 /// Moves each replica to its directory. Returns the errors; the other moves have durably begun, or are not needed.
-pub async fn alter(replicas: &Arc<Replicas>, wanted: Wanted) -> BTreeMap<TopicPartition, ErrorCode> {
+pub async fn alter(replicas: &Arc<Replicas>, wanted: Wanted) -> SortedMap<TopicPartition, ErrorCode> {
     let env = &replicas.cluster.env;
 
     let began = env.elapsed();
@@ -55,11 +54,11 @@ fn is_still_assigned(replicas: &Replicas, image: &MetadataImage, partition: &Par
 }
 
 /// Blocks.
-fn carry_out(replicas: &Replicas, wanted: &Wanted) -> BTreeMap<TopicPartition, ErrorCode> {
+fn carry_out(replicas: &Replicas, wanted: &Wanted) -> SortedMap<TopicPartition, ErrorCode> {
     let _turn = replicas.moves.altering.lock();
     let image = replicas.cluster.image();
-    let mut errors = BTreeMap::new();
-    let mut new: BTreeMap<usize, Vec<Arc<Partition>>> = BTreeMap::new();
+    let mut errors = SortedMap::new();
+    let mut new: SortedMap<usize, Vec<Arc<Partition>>> = SortedMap::new();
     for (name, &to) in wanted {
         match prepare(replicas, &image, name, to) {
             Ok(None) => {}

@@ -5,7 +5,6 @@
 //! the future log's directory and the original is gone, the future log is the replica
 //! (`LogManager.recoverAbandonedFutureLogs`). A follower that replaces its log with a second copy relies on that too.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -13,7 +12,7 @@ use chronik_log::FutureLog;
 use chronik_metadata::image::MetadataImage;
 use chronik_replica::moves::Move;
 use chronik_replica::partition::Partition;
-use chronik_types::{TopicId, TopicPartition};
+use chronik_types::{SortedMap, TopicId, TopicPartition};
 use uuid::Uuid;
 
 use crate::replicas::found::FoundLog;
@@ -29,7 +28,7 @@ pub(crate) struct FoundFuture {
 
 /// Future logs by partition. Those without a topic id are under [`TopicId::ZERO`].
 #[derive(Default)]
-pub(crate) struct FoundFutures(BTreeMap<Key, Vec<FoundFuture>>);
+pub(crate) struct FoundFutures(SortedMap<Key, Vec<FoundFuture>>);
 
 impl FoundFutures {
     pub(crate) fn push(&mut self, found: FoundFuture) {

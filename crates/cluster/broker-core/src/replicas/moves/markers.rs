@@ -6,13 +6,12 @@
 //!
 //! A marker is an empty file `<topic id>.<partition>.<directory id>.moved`, which Kafka ignores.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use chronik_log::LogError;
 use chronik_log::disk::Mode;
 use chronik_replica::dirs::Dir;
-use chronik_types::{PartitionIndex, TopicId, uuid_from_text, uuid_to_text};
+use chronik_types::{PartitionIndex, SortedMap, TopicId, uuid_from_text, uuid_to_text};
 use uuid::Uuid;
 
 use crate::replicas::replication::Key;
@@ -30,7 +29,7 @@ pub(crate) struct Marker {
 
 /// The markers of a node. A log that has moved more than once has several.
 #[derive(Debug, Default)]
-pub(crate) struct Markers(BTreeMap<Key, Vec<Marker>>);
+pub(crate) struct Markers(SortedMap<Key, Vec<Marker>>);
 
 impl Marker {
     fn path(self, dirs: &[Dir], (topic, index): Key) -> PathBuf {

@@ -9,12 +9,12 @@ pub(crate) mod found;
 pub(crate) mod markers;
 mod run;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use chronik_replica::moves::Move;
 use chronik_runtime::wait::Changes;
-use chronik_types::TopicPartition;
+use chronik_types::{SortedMap, TopicPartition};
 use parking_lot::Mutex;
 
 use super::replication::Key;
@@ -40,13 +40,13 @@ pub struct Moves {
 
 #[derive(Default)]
 struct State {
-    all: BTreeMap<Key, Arc<Move>>,
+    all: SortedMap<Key, Arc<Move>>,
     /// The moves that have not begun, oldest first. Some may have been cancelled since.
     queue: VecDeque<Key>,
     /// The moves that have a task.
     running: Vec<Arc<Move>>,
     /// The directories that were requested for replicas which are not here yet.
-    preferred: BTreeMap<TopicPartition, usize>,
+    preferred: SortedMap<TopicPartition, usize>,
 }
 
 impl Moves {
@@ -87,7 +87,7 @@ impl Moves {
         // Drop the keys of cancelled moves once they are the majority.
         if state.queue.len() > 2 * state.all.len() {
             let State { all, queue, .. } = &mut *state;
-            let mut seen = std::collections::BTreeSet::new();
+            let mut seen = chronik_types::SortedSet::new();
             queue.retain(|key| all.contains_key(key) && seen.insert(*key));
         }
     }

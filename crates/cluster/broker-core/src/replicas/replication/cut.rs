@@ -5,7 +5,7 @@
 //! Saving them may take long, so truncations run concurrently with fetching; only their own partitions are paused. Each
 //! fetcher runs one group of them at a time, which shares its syncs ([`chronik_replica::truncation`]).
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use chronik_records::batch::Verified;
 use chronik_replica::partition::{Partition, PendingTruncation, persist_starts};
 use chronik_replica::truncation::truncate_together;
 use chronik_runtime::blocking;
-use chronik_types::{ErrorCode, LeaderEpoch, Offset, TopicId};
+use chronik_types::{ErrorCode, LeaderEpoch, Offset, SortedSet, TopicId};
 use futures_util::future::BoxFuture;
 
 use super::Key;
@@ -79,7 +79,7 @@ impl Fetcher {
         }
         let mut keys = Vec::new();
         let mut logs = Vec::new();
-        let mut named = BTreeSet::new();
+        let mut named = SortedSet::new();
         while logs.len() < TOGETHER_MAX
             && let Some((key, truncation)) = self.truncations.waiting.pop_front()
         {
@@ -107,7 +107,7 @@ impl Fetcher {
     pub(super) fn on_truncated(&mut self, outcome: TruncationOutcome) {
         // Any other queued truncation of these partitions was computed from the old log. It may be of a later leader
         // epoch, and the partition waits for it, so it counts as finished.
-        let truncated: BTreeSet<Key> = outcome.iter().map(|((key, _), _)| *key).collect();
+        let truncated: SortedSet<Key> = outcome.iter().map(|((key, _), _)| *key).collect();
         let (outdated, waiting) =
             self.truncations.waiting.drain(..).partition(|(key, _)| truncated.contains(key));
         self.truncations.waiting = waiting;

@@ -10,7 +10,6 @@
 //!
 //! Source: `AssignmentsManager`, `ReplicaManager.maybeUpdateTopicAssignment`.
 
-use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::Poll;
@@ -20,7 +19,7 @@ use chronik_client::peers::Purpose;
 use chronik_metadata::cluster::UNAVAILABLE_DIRECTORY;
 use chronik_runtime::backoff::Backoff;
 use chronik_runtime::wait::{Changes, Wait, WaitOrDeadline};
-use chronik_types::{BrokerEpoch, ErrorCode, NodeId, TopicId};
+use chronik_types::{BrokerEpoch, ErrorCode, NodeId, SortedMap, TopicId};
 use chronik_wire::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
 use chronik_wire::messages::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse};
 use futures_util::task::AtomicWaker;
@@ -143,7 +142,7 @@ pub(super) async fn run(replicas: Arc<Replicas>) {
 }
 
 fn request(broker: NodeId, epoch: i64, placed: &ByKey<Uuid>) -> AssignReplicasToDirsRequest {
-    let mut by_directory: BTreeMap<Uuid, BTreeMap<TopicId, Vec<PartitionData>>> = BTreeMap::new();
+    let mut by_directory: SortedMap<Uuid, SortedMap<TopicId, Vec<PartitionData>>> = SortedMap::new();
     for (&(topic, index), &directory) in placed {
         let partition = PartitionData { partition_index: index };
         by_directory.entry(directory).or_default().entry(topic).or_default().push(partition);

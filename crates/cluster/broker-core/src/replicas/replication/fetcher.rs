@@ -8,7 +8,7 @@
 //! A request adds a bounded number of partitions to the session, so that the partitions already there are not delayed
 //! when thousands are assigned, or return from a backoff, at once.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use chronik_replica::partition::{Partition, make_durable_together};
 use chronik_runtime::backoff::Backoff;
 use chronik_runtime::env::Task;
 use chronik_runtime::env::{ConnectionError, Stage};
-use chronik_types::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset, PartitionMap};
+use chronik_types::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset, PartitionMap, SortedSet};
 use chronik_wire::fetch::STREAM_REQUESTS;
 use chronik_wire::messages::fetch_request::ReplicaState;
 use chronik_wire::messages::{FetchRequest, FetchResponse};
@@ -69,7 +69,7 @@ pub(super) struct Fetcher {
     /// Partitions to add to the session, unless they are paused or no longer followed by then.
     to_add: Additions,
     /// Paused partitions, ordered by when they resume.
-    paused: BTreeSet<(Duration, Key)>,
+    paused: SortedSet<(Duration, Key)>,
     pub(super) session: Session,
     pub(super) truncations: Truncations,
     pub(super) skips: Skips,
@@ -119,7 +119,7 @@ pub(super) async fn run(replicas: Arc<Replicas>, inbox: Arc<Inbox>) {
         followed: PartitionMap::default(),
         due: Keys::default(),
         to_add: Additions::default(),
-        paused: BTreeSet::new(),
+        paused: SortedSet::new(),
         session: Session::default(),
         truncations: Truncations::default(),
         skips: Skips::default(),

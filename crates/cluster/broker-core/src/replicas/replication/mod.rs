@@ -22,7 +22,6 @@ mod skip;
 pub mod stalls;
 mod throttled;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::ops::Range;
 use std::sync::Arc;
@@ -32,7 +31,7 @@ use std::time::Duration;
 use chronik_config::ReplicationConfig;
 use chronik_replica::partition::Partition;
 use chronik_replica::schedule::Work;
-use chronik_types::{LeaderEpoch, NodeId, PartitionIndex, PartitionMap, TopicId};
+use chronik_types::{LeaderEpoch, NodeId, PartitionIndex, PartitionMap, SortedMap, SortedSet, TopicId};
 use futures_util::task::AtomicWaker;
 use indexmap::{IndexMap, IndexSet};
 use parking_lot::Mutex;
@@ -67,7 +66,7 @@ pub struct Replication {
 /// The running fetchers, by leader and fetcher number.
 #[derive(Default)]
 struct Fetchers {
-    inboxes: BTreeMap<(NodeId, u32), Arc<Inbox>>,
+    inboxes: SortedMap<(NodeId, u32), Arc<Inbox>>,
     /// The fetcher that each partition is assigned to.
     followed: PartitionMap<Key, (NodeId, u32)>,
     /// The followers that consumers have fetched from.
@@ -216,7 +215,7 @@ impl Replication {
     }
 
     /// Returns the brokers that this one fetches from.
-    pub(crate) fn leaders(&self) -> BTreeSet<NodeId> {
+    pub(crate) fn leaders(&self) -> SortedSet<NodeId> {
         self.fetchers.lock().inboxes.keys().map(|(leader, _)| *leader).collect()
     }
 

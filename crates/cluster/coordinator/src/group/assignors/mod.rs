@@ -4,9 +4,7 @@ mod range;
 mod simple;
 mod uniform;
 
-use std::collections::BTreeMap;
-
-use chronik_types::Name;
+use chronik_types::{Name, SortedMap};
 use chronik_types::{PartitionIndex, TopicId};
 
 pub(in crate::group) use range::range;
@@ -14,7 +12,7 @@ pub(in crate::group) use simple::simple;
 pub(in crate::group) use uniform::uniform;
 
 /// Partitions by topic, sorted.
-pub(in crate::group) type Assignment = BTreeMap<TopicId, Vec<PartitionIndex>>;
+pub(in crate::group) type Assignment = SortedMap<TopicId, Vec<PartitionIndex>>;
 
 /// A member, as an assignor sees it.
 #[derive(Clone, Debug, Default)]
@@ -31,13 +29,13 @@ pub(in crate::group) struct Subscriber {
 #[derive(Clone, Debug, Default)]
 pub(in crate::group) struct Spec {
     /// The members of the group.
-    pub(in crate::group) members: BTreeMap<Name, Subscriber>,
+    pub(in crate::group) members: SortedMap<Name, Subscriber>,
     /// How many partitions each subscribed topic has.
-    pub(in crate::group) partitions: BTreeMap<TopicId, usize>,
+    pub(in crate::group) partitions: SortedMap<TopicId, usize>,
 }
 
 /// An assignor.
-pub(in crate::group) type Assignor = fn(&Spec) -> BTreeMap<Name, Assignment>;
+pub(in crate::group) type Assignor = fn(&Spec) -> SortedMap<Name, Assignment>;
 
 /// The assignor of this name.
 pub(in crate::group) fn named(name: &str) -> Option<Assignor> {
@@ -50,8 +48,8 @@ pub(in crate::group) fn named(name: &str) -> Option<Assignor> {
 
 #[cfg(test)]
 pub(in crate::group) mod tests {
-    use std::collections::BTreeSet;
 
+    use chronik_types::SortedSet;
     use proptest::prelude::*;
     use uuid::Uuid;
 
@@ -65,14 +63,14 @@ pub(in crate::group) mod tests {
     fn spec() -> impl Strategy<Value = Spec> {
         let members = proptest::collection::vec((any::<bool>(), 0u8..16), 1..9);
         (members, proptest::collection::vec(0usize..9, 4)).prop_map(|(members, counts)| {
-            let partitions: BTreeMap<TopicId, usize> =
+            let partitions: SortedMap<TopicId, usize> =
                 counts.iter().enumerate().map(|(at, count)| (topic(at as u128), *count)).collect();
             let member = |(at, (is_static, topics)): (usize, &(bool, u8))| {
                 let subscribed = (0..4u128).filter(|bit| (topics >> bit) & 1 == 1).map(topic).collect();
                 let subscriber = Subscriber {
                     instance_id: is_static.then(|| format!("i{at}").into()),
                     topics: subscribed,
-                    target: BTreeMap::new(),
+                    target: SortedMap::new(),
                 };
                 (Name::from(format!("m{at}")), subscriber)
             };
@@ -80,8 +78,8 @@ pub(in crate::group) mod tests {
         })
     }
 
-    fn check(spec: &Spec, assigned: &BTreeMap<Name, Assignment>) {
-        let mut seen = BTreeMap::new();
+    fn check(spec: &Spec, assigned: &SortedMap<Name, Assignment>) {
+        let mut seen = SortedMap::new();
         for (member, assignment) in assigned {
             for (topic, partitions) in assignment {
                 assert!(spec.members[member].topics.contains(topic), "{member} did not subscribe to {topic}");
@@ -99,15 +97,15 @@ pub(in crate::group) mod tests {
         }
     }
 
-    fn loads(assigned: &BTreeMap<Name, Assignment>) -> BTreeMap<Name, usize> {
+    fn loads(assigned: &SortedMap<Name, Assignment>) -> SortedMap<Name, usize> {
         let load = |assignment: &Assignment| assignment.values().map(Vec::len).sum();
         assigned.iter().map(|(member, assignment)| (member.clone(), load(assignment))).collect()
     }
 
     /// Balances by the plain rule, which `uniform` must follow move for move: the most loaded member that can give a
     /// partition gives its first to the least loaded member that can take it.
-    fn balanced_plainly(spec: &Spec) -> BTreeMap<Name, Assignment> {
-        let flat = |member: &Subscriber| -> BTreeSet<_> {
+    fn balanced_plainly(spec: &Spec) -> SortedMap<Name, Assignment> {
+        let flat = |member: &Subscriber| -> SortedSet<_> {
             member.target.iter().flat_map(|(topic, of)| of.iter().map(|index| (*topic, *index))).collect()
         };
         let mut owned: Vec<_> = spec.members.values().map(flat).collect();
@@ -160,7 +158,7 @@ pub(in crate::group) mod tests {
                 member.topics.clone_from(&all);
             }
             let first = uniform(&spec);
-            let even = |assigned: &BTreeMap<Name, Assignment>| {
+            let even = |assigned: &SortedMap<Name, Assignment>| {
                 let loads = loads(assigned);
                 loads.values().max().unwrap() - loads.values().min().unwrap() <= 1
             };

@@ -3,18 +3,16 @@
 //!
 //! Members are ordered by instance id, static ones first, then by member id (`RangeAssignor`).
 
-use std::collections::BTreeMap;
-
-use chronik_types::Name;
 use chronik_types::PartitionIndex;
+use chronik_types::{Name, SortedMap};
 
 use super::{Assignment, Spec, Subscriber};
 
 /// Assigns each subscriber a contiguous range of each topic's partitions.
-pub(in crate::group) fn range(spec: &Spec) -> BTreeMap<Name, Assignment> {
+pub(in crate::group) fn range(spec: &Spec) -> SortedMap<Name, Assignment> {
     let mut order: Vec<(&Name, &Subscriber)> = spec.members.iter().collect();
     order.sort_unstable_by_key(|&(id, member)| (member.instance_id.is_none(), &member.instance_id, id));
-    let mut assigned: BTreeMap<Name, Assignment> =
+    let mut assigned: SortedMap<Name, Assignment> =
         spec.members.keys().map(|id| (id.clone(), Assignment::new())).collect();
     for (topic, count) in &spec.partitions {
         let subscribers: Vec<&Name> = order
@@ -54,14 +52,14 @@ mod tests {
         let members = [("a", member(None)), ("b", member(Some("i")))];
         let spec = Spec {
             members: members.into_iter().map(|(id, member)| (Name::from(id), member)).collect(),
-            partitions: BTreeMap::from([(topic(1), 3), (topic(2), 1)]),
+            partitions: SortedMap::from([(topic(1), 3), (topic(2), 1)]),
         };
         let assigned = range(&spec);
         let partitions = |list: &[i32]| list.iter().copied().map(PartitionIndex).collect::<Vec<_>>();
         assert_eq!(
             assigned["b"],
-            BTreeMap::from([(topic(1), partitions(&[0, 1])), (topic(2), partitions(&[0]))])
+            SortedMap::from([(topic(1), partitions(&[0, 1])), (topic(2), partitions(&[0]))])
         );
-        assert_eq!(assigned["a"], BTreeMap::from([(topic(1), partitions(&[2]))]));
+        assert_eq!(assigned["a"], SortedMap::from([(topic(1), partitions(&[2]))]));
     }
 }

@@ -5,9 +5,7 @@
 //! subscribers. Within a pool, every partition has the same number of members, every member has a partition, and the
 //! members' loads differ by at most one.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use chronik_types::{Name, PartitionIndex, TopicId};
+use chronik_types::{Name, PartitionIndex, SortedMap, SortedSet, TopicId};
 
 use super::uniform::by_topic;
 use super::{Assignment, Subscriber};
@@ -16,16 +14,16 @@ type Partition = (TopicId, PartitionIndex);
 
 /// Assigns `partitions` to `members`, keeping as much of the previous target as the balance allows.
 pub(in crate::group) fn simple(
-    members: &BTreeMap<Name, Subscriber>,
+    members: &SortedMap<Name, Subscriber>,
     partitions: &Assignment,
-) -> BTreeMap<Name, Assignment> {
+) -> SortedMap<Name, Assignment> {
     let subscribers: Vec<&Subscriber> = members.values().collect();
-    let mut owned = vec![BTreeSet::new(); members.len()];
+    let mut owned = vec![SortedSet::new(); members.len()];
     let topics: Vec<TopicId> = subscribers
         .iter()
         .flat_map(|one| &one.topics)
         .copied()
-        .collect::<BTreeSet<_>>()
+        .collect::<SortedSet<_>>()
         .into_iter()
         .collect();
     let is_homogeneous = subscribers.iter().all(|one| one.topics == topics);
@@ -45,7 +43,7 @@ fn assign_pool(
     all: &[&Subscriber],
     topics: &[TopicId],
     partitions: &[Partition],
-    owned: &mut [BTreeSet<Partition>],
+    owned: &mut [SortedSet<Partition>],
 ) {
     let members: Vec<usize> =
         (0..all.len()).filter(|at| all[*at].topics.binary_search(&topics[0]).is_ok()).collect();
@@ -56,9 +54,9 @@ fn assign_pool(
     let seats = sharing * partitions.len();
     let share = seats / members.len();
     let mut extras = seats % members.len();
-    let mut free: BTreeMap<Partition, usize> = partitions.iter().map(|one| (*one, sharing)).collect();
+    let mut free: SortedMap<Partition, usize> = partitions.iter().map(|one| (*one, sharing)).collect();
     // Members by their load in this pool, and then in all pools so far, which spreads the remainders of small topics.
-    let mut order = BTreeSet::new();
+    let mut order = SortedSet::new();
     for at in members {
         let of_topic = |topic: &TopicId| {
             let topic = *topic;
@@ -108,12 +106,12 @@ mod tests {
         }
     }
 
-    fn flat(assignment: &Assignment) -> BTreeSet<Partition> {
+    fn flat(assignment: &Assignment) -> SortedSet<Partition> {
         assignment.iter().flat_map(|(topic, of)| of.iter().map(|index| (*topic, *index))).collect()
     }
 
     /// Assigns, and makes the result the members' previous target.
-    fn rebalance(members: &mut BTreeMap<Name, Subscriber>, partitions: &Assignment) {
+    fn rebalance(members: &mut SortedMap<Name, Subscriber>, partitions: &Assignment) {
         for (id, target) in simple(members, partitions) {
             members.get_mut(&id).expect("a member").target = target;
         }
@@ -126,14 +124,14 @@ mod tests {
             changes in proptest::collection::vec(0..24u8, 1..40),
         ) {
             let partitions = partitions(&counts);
-            let mut members = BTreeMap::from([(Name::from("first"), subscriber(7))]);
+            let mut members = SortedMap::from([(Name::from("first"), subscriber(7))]);
             for id in changes.iter().map(|id| Name::from(format!("m{id}"))) {
                 if members.remove(&id).is_none() {
                     members.insert(id, subscriber(7));
                 }
                 rebalance(&mut members, &partitions);
                 let owned: Vec<_> = members.values().map(|member| flat(&member.target)).collect();
-                let loads: BTreeSet<usize> = owned.iter().map(BTreeSet::len).collect();
+                let loads: SortedSet<usize> = owned.iter().map(SortedSet::len).collect();
                 prop_assert!(!loads.contains(&0) && loads.last() <= loads.first().map(|least| least + 1).as_ref());
                 let all = flat(&partitions);
                 for partition in &all {
@@ -151,7 +149,7 @@ mod tests {
             subscriptions in proptest::collection::vec(1..8u8, 1..12),
         ) {
             let partitions = partitions(&counts);
-            let mut members = BTreeMap::new();
+            let mut members = SortedMap::new();
             for (id, bits) in subscriptions.into_iter().enumerate() {
                 members.insert(Name::from(format!("m{id}")), subscriber(bits));
                 rebalance(&mut members, &partitions);
@@ -169,7 +167,7 @@ mod tests {
     #[test]
     fn a_new_member_moves_only_its_own_share() {
         let partitions = partitions(&[12]);
-        let mut members: BTreeMap<Name, _> = ["b", "c", "d"].map(|id| (id.into(), subscriber(1))).into();
+        let mut members: SortedMap<Name, _> = ["b", "c", "d"].map(|id| (id.into(), subscriber(1))).into();
         rebalance(&mut members, &partitions);
         members.insert("a".into(), subscriber(1));
         let assigned = simple(&members, &partitions);

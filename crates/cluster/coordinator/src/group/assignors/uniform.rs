@@ -7,9 +7,9 @@
 //! Members and topics are numbered in the order of their ids, so that sets of topics are sets of bits.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
+use std::collections::BinaryHeap;
 
-use chronik_types::Name;
+use chronik_types::{Name, SortedMap, SortedSet};
 use chronik_types::{PartitionIndex, TopicId};
 
 use super::{Assignment, Spec};
@@ -26,7 +26,7 @@ struct Topics(Vec<u64>);
 
 struct Member {
     subscribed: Topics,
-    owned: BTreeSet<Partition>,
+    owned: SortedSet<Partition>,
 }
 
 impl Topics {
@@ -52,7 +52,7 @@ impl Topics {
 }
 
 /// Assigns partitions evenly, keeping as much of the previous target as possible.
-pub(in crate::group) fn uniform(spec: &Spec) -> BTreeMap<Name, Assignment> {
+pub(in crate::group) fn uniform(spec: &Spec) -> SortedMap<Name, Assignment> {
     let ids: Vec<TopicId> = spec.partitions.keys().copied().collect();
     let number = |topic: &TopicId| ids.binary_search(topic).ok();
     let mut is_taken: Vec<Vec<bool>> = spec.partitions.values().map(|count| vec![false; *count]).collect();
@@ -62,7 +62,7 @@ pub(in crate::group) fn uniform(spec: &Spec) -> BTreeMap<Name, Assignment> {
         let topics = member.topics.iter().filter_map(number).inspect(|topic| subscribers[*topic].push(index));
         let subscribed = Topics::new(ids.len(), topics);
         // If two members claim a partition, the first keeps it.
-        let mut owned = BTreeSet::new();
+        let mut owned = SortedSet::new();
         for (topic, partitions) in &member.target {
             let Some(topic) = number(topic).filter(|topic| subscribed.contains(*topic)) else { continue };
             let mut take = |at: &&PartitionIndex| {
@@ -96,7 +96,7 @@ pub(in crate::group) fn uniform(spec: &Spec) -> BTreeMap<Name, Assignment> {
 
 /// For homogeneous subscriptions: trims each member to an even share. Only `total % members` of them may keep one extra
 /// partition.
-fn give_up_surplus(members: &mut [Member], free: &mut BTreeSet<Partition>) {
+fn give_up_surplus(members: &mut [Member], free: &mut SortedSet<Partition>) {
     let total = free.len() + members.iter().map(|member| member.owned.len()).sum::<usize>();
     let share = total / members.len().max(1);
     let mut rest = total % members.len().max(1);
@@ -128,10 +128,10 @@ fn balance(members: &mut [Member], topics: usize) {
     let mut held: Vec<Topics> = members.iter().map(held).collect();
     let subscribes = |at: &usize| members[*at].subscribed.0.iter().any(|word| *word != 0);
     // The members by load. One that is `stuck` has nobody to give to, until a member that it could give to has given.
-    let mut takers: BTreeSet<(usize, usize)> =
+    let mut takers: SortedSet<(usize, usize)> =
         (0..members.len()).filter(subscribes).map(|at| (members[at].owned.len(), at)).collect();
     let mut givers = takers.clone();
-    let mut stuck = BTreeSet::new();
+    let mut stuck = SortedSet::new();
     let mut comparisons = 0;
     while comparisons < COMPARISONS_MAX
         && let Some((most, from)) = givers.pop_last()

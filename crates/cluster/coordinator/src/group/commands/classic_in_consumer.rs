@@ -2,12 +2,10 @@
 //! heartbeat that reports the owned partitions, their SyncGroup fetches the current assignment, and their Heartbeat
 //! returns REBALANCE_IN_PROGRESS when they need to reconcile.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 use chronik_config::MigrationPolicy;
-use chronik_types::ErrorCode;
 use chronik_types::Name;
+use chronik_types::{ErrorCode, SortedSet};
 use chronik_wire::messages::leave_group_request::MemberIdentity;
 use chronik_wire::messages::leave_group_response::MemberResponse;
 use chronik_wire::messages::{
@@ -166,7 +164,7 @@ impl<T> GroupShard<T> {
         request: LeaveGroupRequest,
     ) -> LeaveGroupResponse {
         let name = &request.group_id;
-        let mut gone = BTreeSet::new();
+        let mut gone = SortedSet::new();
         let mut members = Vec::new();
         for MemberIdentity { member_id, group_instance_id, .. } in request.members {
             let found = self.find_leaver(name, &member_id, group_instance_id.as_ref());

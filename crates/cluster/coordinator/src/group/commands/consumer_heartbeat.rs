@@ -6,10 +6,9 @@
 //! one batch.
 
 use std::cell::OnceCell;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use chronik_types::{ErrorCode, Name, TopicId};
+use chronik_types::{ErrorCode, Name, SortedSet, TopicId};
 use chronik_wire::messages::ConsumerGroupHeartbeatResponse;
 use chronik_wire::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
 
@@ -186,7 +185,7 @@ impl<T> GroupShard<T> {
             let options = Arc::clone(&self.options);
             self.assign_target(at, &mut draft, 0, move |group, view| assign(group, &options, view));
         }
-        let subscribed: OnceCell<BTreeSet<TopicId>> = OnceCell::new();
+        let subscribed: OnceCell<SortedSet<TopicId>> = OnceCell::new();
         let input: ReconcileInput<'_, Consumer> = ReconcileInput {
             owned,
             resubscribed: changed,
@@ -243,7 +242,7 @@ fn updated_metadata(before: &MemberValue, request: &ConsumerHeartbeat) -> Member
 
 fn assignment(member: &ConsumerMember) -> Assignment {
     let topics = member.assigned.iter().filter(|(_, partitions)| !partitions.is_empty());
-    let topic = |(id, partitions): (&TopicId, &std::collections::BTreeMap<_, i32>)| TopicPartitions {
+    let topic = |(id, partitions): (&TopicId, &chronik_types::SortedMap<_, i32>)| TopicPartitions {
         topic_id: *id,
         partitions: partitions.keys().copied().collect(),
     };

@@ -3,10 +3,8 @@
 //! A copied offset is marked as one. A group follows the source in a topic until it has an unmarked offset there, so the
 //! records alone tell every coordinator what may be replaced. A share group has one mark for all its topics.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use chronik_config::MirrorState;
-use chronik_types::{LeaderEpoch, Name, Offset, TopicId, TopicPartition};
+use chronik_types::{LeaderEpoch, Name, Offset, SortedMap, SortedSet, TopicId, TopicPartition};
 
 use crate::group::GroupShard;
 use crate::group::api::{CopiedOffset, CopyOffsets};
@@ -32,7 +30,7 @@ impl<T> GroupShard<T> {
     }
 
     /// Returns the topics in which the group has committed offsets of its own.
-    pub fn own_topics(&self, group: &str) -> BTreeSet<Name> {
+    pub fn own_topics(&self, group: &str) -> SortedSet<Name> {
         let own = self.offsets_of(group).filter(|(_, value)| !value.is_copied).map(|(at, _)| at.topic);
         own.chain(self.pending_partitions(group).into_iter().map(|(topic, _)| topic)).collect()
     }
@@ -45,7 +43,7 @@ impl<T> GroupShard<T> {
     }
 
     /// Returns the group's offsets that a mirror has written.
-    pub fn copied_offsets(&self, group: &str) -> BTreeMap<TopicPartition, CopiedOffset> {
+    pub fn copied_offsets(&self, group: &str) -> SortedMap<TopicPartition, CopiedOffset> {
         let copy = |(at, value): (TopicPartition, &OffsetValue)| {
             let metadata = value.metadata.clone();
             (at, CopiedOffset { offset: value.offset, leader_epoch: value.leader_epoch, metadata })
@@ -54,7 +52,7 @@ impl<T> GroupShard<T> {
     }
 
     /// Returns the topics in which a share group still has the start offsets that a mirror has given it.
-    pub fn topics_with_copied_starts(&self, name: &str) -> BTreeSet<TopicId> {
+    pub fn topics_with_copied_starts(&self, name: &str) -> SortedSet<TopicId> {
         let group =
             self.state().share.get(name).filter(|group| group.target_timestamp == Mark::Copied as i64);
         group.map(|group| group.own.partitions.topics()).unwrap_or_default()
@@ -94,7 +92,7 @@ impl<T> GroupShard<T> {
                 .mirrored(&partition.topic)
                 .is_some_and(|of| of.failback.is_some_and(|at| value.commit_timestamp < at.0))
         };
-        let older: BTreeSet<_> =
+        let older: SortedSet<_> =
             self.offsets_of(&name).filter(is_older).map(|(partition, _)| partition).collect();
         let is_subscribed = self.subscriptions(&name);
         let mut changes = Vec::new();
@@ -129,7 +127,7 @@ impl<T> GroupShard<T> {
     pub(in crate::group) fn rewind_offsets(
         &mut self,
         at: &EventContext<'_>,
-        ends: &BTreeMap<TopicPartition, Offset>,
+        ends: &SortedMap<TopicPartition, Offset>,
     ) {
         self.remove_former_workers(at, ends);
         let mut changes = Vec::new();
@@ -156,7 +154,8 @@ impl<T> GroupShard<T> {
                 }
             }
         }
-        let topics: BTreeSet<_> = ends.keys().filter_map(|one| Some(at.view.topic(&one.topic)?.id)).collect();
+        let topics: SortedSet<_> =
+            ends.keys().filter_map(|one| Some(at.view.topic(&one.topic)?.id)).collect();
         for (name, group) in &self.state().share {
             if group.members.is_empty() && !group.own.partitions.topics().is_disjoint(&topics) {
                 changes.push(self.mark_as_following(name, group.epoch, Mark::Copied));
@@ -167,11 +166,11 @@ impl<T> GroupShard<T> {
 
     /// Removes the share groups' members at a failback. Workers that went to the other site have not left, and would
     /// keep their groups from following. One that is still here joins again.
-    fn remove_former_workers(&mut self, at: &EventContext<'_>, ends: &BTreeMap<TopicPartition, Offset>) {
+    fn remove_former_workers(&mut self, at: &EventContext<'_>, ends: &SortedMap<TopicPartition, Offset>) {
         let fails_back = |one: &&TopicPartition| {
             at.view.mirrored(&one.topic).is_some_and(|of| of.failback.is_some() && of.state.is_read_only())
         };
-        let topics: BTreeSet<_> =
+        let topics: SortedSet<_> =
             ends.keys().filter(fails_back).filter_map(|one| Some(at.view.topic(&one.topic)?.id)).collect();
         let mut members = Vec::new();
         for (name, group) in &self.state().share {

@@ -1,9 +1,7 @@
 //! ConsumerGroupDescribe (69). Topics that are gone are left out of assignments.
 
-use std::collections::BTreeMap;
-
-use chronik_types::Name;
 use chronik_types::{ErrorCode, PartitionIndex, TopicId};
+use chronik_types::{Name, SortedMap};
 use chronik_wire::messages::consumer_group_describe_response::{
     Assignment, DescribedGroup, Member, TopicPartitions,
 };
@@ -35,7 +33,7 @@ impl<T> GroupShard<T> {
 
 fn described(at: &EventContext<'_>, group: &ConsumerGroup, id: &Name, member: &ConsumerMember) -> Member {
     // A partition pending revocation still belongs to the member until it confirms the revocation.
-    let mut assigned: BTreeMap<TopicId, Vec<PartitionIndex>> = BTreeMap::new();
+    let mut assigned: SortedMap<TopicId, Vec<PartitionIndex>> = SortedMap::new();
     for (topic, partitions) in member.assigned.iter().chain(&member.pending_revocation) {
         assigned.entry(*topic).or_default().extend(partitions.keys());
     }
@@ -55,7 +53,7 @@ fn described(at: &EventContext<'_>, group: &ConsumerGroup, id: &Name, member: &C
     }
 }
 
-fn named(at: &EventContext<'_>, partitions: &BTreeMap<TopicId, Vec<PartitionIndex>>) -> Assignment {
+fn named(at: &EventContext<'_>, partitions: &SortedMap<TopicId, Vec<PartitionIndex>>) -> Assignment {
     let topic = |(id, partitions): (&TopicId, &Vec<PartitionIndex>)| {
         let topic = at.view.topic_by_id(*id)?;
         Some(TopicPartitions { topic_id: *id, topic_name: topic.name, partitions: partitions.clone() })

@@ -1,10 +1,8 @@
 //! ListGroups (`GroupMetadataManager.listGroups`): lists this shard's groups, filtered by state and type, ignoring
 //! case.
 
-use std::collections::BTreeSet;
-
 use chronik_runtime::panics;
-use chronik_types::Name;
+use chronik_types::{Name, SortedSet};
 use chronik_wire::messages::ListGroupsRequest;
 use chronik_wire::messages::list_groups_response::ListedGroup;
 
@@ -15,12 +13,12 @@ use crate::group::shard::ClassicState;
 impl<T> GroupShard<T> {
     pub(in crate::group) fn list_groups(&self, request: &ListGroupsRequest) -> Vec<ListedGroup> {
         // Kafka knows the state `NotReady` as `not_ready`.
-        let words = |filter: &[Name]| -> BTreeSet<String> {
+        let words = |filter: &[Name]| -> SortedSet<String> {
             filter.iter().map(|one| one.replace('_', "").to_ascii_lowercase()).collect()
         };
         let states = words(&request.states_filter);
         let types = words(&request.types_filter);
-        let is_asked = |filter: &BTreeSet<String>, value: &str| {
+        let is_asked = |filter: &SortedSet<String>, value: &str| {
             filter.is_empty() || filter.contains(&value.to_ascii_lowercase())
         };
         let mut groups = self.all_groups();

@@ -5,11 +5,9 @@
 //! leaves and classic members remain, the group is downgraded and rebalances. If that member only switches protocol and
 //! every member already has its target assignment, no rebalance is needed.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
-use chronik_types::Name;
 use chronik_types::{ErrorCode, PartitionIndex, TopicId};
+use chronik_types::{Name, SortedMap};
 use chronik_wire::messages::join_group_request::JoinGroupRequestProtocol;
 
 use super::rebalance::removal_replies;
@@ -172,7 +170,7 @@ fn upgraded<T>(
         previous_epoch: group.generation,
         state: MemberState::Stable,
         assigned,
-        pending_revocation: BTreeMap::new(),
+        pending_revocation: SortedMap::new(),
     })
 }
 
@@ -220,7 +218,7 @@ pub(super) fn assignment_bytes(at: &EventContext<'_>, member: &ConsumerMember) -
 pub(super) fn with_ids(
     at: &EventContext<'_>,
     topics: &[(Name, Vec<PartitionIndex>)],
-) -> BTreeMap<TopicId, Vec<PartitionIndex>> {
+) -> SortedMap<TopicId, Vec<PartitionIndex>> {
     topics
         .iter()
         .filter_map(|(name, partitions)| Some((at.view.topic(name)?.id, partitions.clone())))

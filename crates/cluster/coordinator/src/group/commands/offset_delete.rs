@@ -2,10 +2,8 @@
 //!
 //! A tombstone also deletes what open transactions have written for its partition.
 
-use std::collections::BTreeSet;
-
-use chronik_types::Name;
 use chronik_types::{ErrorCode, PartitionIndex, TopicId};
+use chronik_types::{Name, SortedSet};
 use chronik_wire::messages::OffsetDeleteRequest;
 
 use crate::group::GroupShard;
@@ -21,7 +19,7 @@ impl<T> GroupShard<T> {
         let name = &request.group_id;
         self.check_offset_delete(name)?;
         let mut errors = Vec::new();
-        let mut deleted = BTreeSet::new();
+        let mut deleted = SortedSet::new();
         let pending = self.pending_partitions(name);
         let partitions = request
             .topics
@@ -118,7 +116,7 @@ impl<T> GroupShard<T> {
 
 /// Deleted topics for which the groups from `next_group` on may still have offsets.
 pub(in crate::group) struct TopicDeletion {
-    topics: BTreeSet<(Name, TopicId)>,
+    topics: SortedSet<(Name, TopicId)>,
     next_group: Name,
 }
 

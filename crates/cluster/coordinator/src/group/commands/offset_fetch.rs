@@ -1,10 +1,8 @@
 //! OffsetFetch (`OffsetMetadataManager.fetchOffsets`): returns a group's committed offsets. An unknown group has none.
 //! An offset that was committed for a topic of the same name but another id is treated as missing.
 
-use std::collections::BTreeSet;
-
-use chronik_types::Name;
 use chronik_types::{ErrorCode, Offset, PartitionIndex, TopicId};
+use chronik_types::{Name, SortedSet};
 use chronik_wire::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use chronik_wire::messages::offset_fetch_response::{
     OffsetFetchResponsePartitions, OffsetFetchResponseTopics,
@@ -31,7 +29,7 @@ impl<T> GroupShard<T> {
     fn fetch(&self, at: &EventContext<'_>, request: &OffsetFetch) -> Vec<OffsetFetchResponseTopics> {
         let group = &request.group.group_id;
         let offsets = self.state().offsets(group);
-        let pending = if request.require_stable { self.pending_partitions(group) } else { BTreeSet::new() };
+        let pending = if request.require_stable { self.pending_partitions(group) } else { SortedSet::new() };
         let answer = |topic: &Name, index, value: Option<&OffsetValue>| {
             // A transaction is about to commit another offset, and the client wants to wait for it (KIP-447).
             if pending.contains(&(topic.clone(), index)) {

@@ -6,9 +6,8 @@
 //! still has none and can expect some is given a short heartbeat interval.
 
 use std::cell::OnceCell;
-use std::collections::BTreeSet;
 
-use chronik_types::{ErrorCode, Name, Offset, TopicId};
+use chronik_types::{ErrorCode, Name, Offset, SortedSet, TopicId};
 use chronik_wire::messages::ShareGroupHeartbeatResponse;
 use chronik_wire::messages::share_group_heartbeat_response::{Assignment, TopicPartitions};
 
@@ -134,7 +133,7 @@ impl<T> GroupShard<T> {
         if has_unassigned || self.is_target_due(at, &draft) {
             self.assign_target(at, &mut draft, 0, assign);
         }
-        let subscribed: OnceCell<BTreeSet<TopicId>> = OnceCell::new();
+        let subscribed: OnceCell<SortedSet<TopicId>> = OnceCell::new();
         let input: ReconcileInput<'_, Share> = ReconcileInput {
             owned: Some(NOTHING),
             resubscribed,
@@ -191,7 +190,7 @@ impl<T> GroupShard<T> {
         let state_epoch = group.epoch;
         let is_assigning = group.epoch > group.target_epoch;
         if missing.is_some() {
-            let absent: BTreeSet<Name> =
+            let absent: SortedSet<Name> =
                 Share::topics(group).into_iter().filter(|topic| at.view.topic(topic).is_none()).collect();
             if absent.is_empty() {
                 self.shares.awaited.remove(name);

@@ -4,10 +4,8 @@
 //! If the share coordinator is unavailable, the whole request fails with `COORDINATOR_NOT_AVAILABLE`, so that clients
 //! repeat it. A group is deleted only after all of its state.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use chronik_config::MirrorState;
-use chronik_types::{ErrorCode, Name, Offset, TopicId};
+use chronik_types::{ErrorCode, Name, Offset, SortedMap, SortedSet, TopicId};
 use chronik_wire::messages::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
 };
@@ -96,7 +94,7 @@ impl<T> GroupShard<T> {
     ) {
         let planned = self.draft_empty(&request.group_id, false).and_then(|draft| {
             let known = draft.group().own.partitions.topics();
-            let mut topics = BTreeMap::new();
+            let mut topics = SortedMap::new();
             let mut responses = Vec::new();
             for topic_name in request.topics.iter().map(|topic| topic.topic_name.clone()) {
                 let topic = at.view.topic(&topic_name);
@@ -140,7 +138,7 @@ impl<T> GroupShard<T> {
         if topics.is_empty() {
             return;
         }
-        let deleted: BTreeSet<TopicId> = topics.iter().map(|(id, _)| *id).collect();
+        let deleted: SortedSet<TopicId> = topics.iter().map(|(id, _)| *id).collect();
         let mut changes = Vec::new();
         let mut awaited = Vec::new();
         for (name, group) in &self.state().share {
@@ -148,7 +146,7 @@ impl<T> GroupShard<T> {
                 let mut partitions = group.own.partitions.clone();
                 partitions.retain(|topic| !deleted.contains(&topic));
                 changes.push(partitions.change(GroupKey { group: name.clone() }));
-                let subscribed: BTreeSet<&Name> = group.subscribed.names().collect();
+                let subscribed: SortedSet<&Name> = group.subscribed.names().collect();
                 let gone = topics.iter().map(|(_, topic)| topic).filter(|topic| subscribed.contains(topic));
                 awaited.extend(gone.map(|topic| (name.clone(), topic.clone())));
             }
@@ -183,7 +181,7 @@ impl<T> GroupShard<T> {
         request: &AlterShareGroupOffsetsRequest,
     ) -> Result<Plan, GroupError> {
         let mut draft = self.draft_empty(&request.group_id, true)?;
-        let mut starts = BTreeMap::new();
+        let mut starts = SortedMap::new();
         let mut responses = Vec::new();
         for asked in &request.topics {
             let topic = at.view.topic(&asked.topic_name);
@@ -268,7 +266,7 @@ impl<T> GroupShard<T> {
     /// Completes an admin request with the results of its job.
     pub(in crate::group) fn answer_requester(&mut self, job: &ShareJob, token: T, requester: ShareRequester) {
         let failed = job.partitions.iter().filter(|one| !one.error.is_none());
-        let failed: BTreeMap<_, _> = failed.map(|one| ((one.topic, one.index), one.error)).collect();
+        let failed: SortedMap<_, _> = failed.map(|one| ((one.topic, one.index), one.error)).collect();
         let available = if failed.values().any(|code| *code == ErrorCode::CoordinatorNotAvailable) {
             Err(GroupError::with_message(
                 ErrorCode::CoordinatorNotAvailable,
@@ -288,7 +286,7 @@ impl<T> GroupShard<T> {
                 GroupReply::AlterShareOffsets(available.map(|()| response))
             }
             ShareRequester::DeleteOffsets(mut response) => {
-                let failed: BTreeMap<_, _> =
+                let failed: SortedMap<_, _> =
                     failed.into_iter().map(|((topic, _), code)| (topic, code)).collect();
                 for topic in &mut response.responses {
                     topic.error_code = *failed.get(&topic.topic_id).unwrap_or(&topic.error_code);

@@ -1,11 +1,9 @@
 //! SyncGroup (`GroupMetadataManager.classicGroupSyncToClassicGroup`): the leader's assignment is written to the log
 //! before any member gets it. The other members' requests are parked until then.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
-use chronik_types::ErrorCode;
 use chronik_types::Name;
+use chronik_types::{ErrorCode, SortedMap};
 use chronik_wire::messages::SyncGroupRequest;
 use chronik_wire::messages::sync_group_request::SyncGroupRequestAssignment;
 
@@ -61,7 +59,7 @@ impl<T> GroupShard<T> {
     /// Writes the leader's assignment to the log, then sends each member its part.
     fn assign(&mut self, at: &EventContext<'_>, name: &Name, assignments: Vec<SyncGroupRequestAssignment>) {
         let Some(group) = self.classic.get_mut(name) else { return };
-        let mut assignments: BTreeMap<Name, Bytes> =
+        let mut assignments: SortedMap<Name, Bytes> =
             assignments.into_iter().map(|each| (each.member_id, each.assignment)).collect();
         for (id, member) in &mut group.members {
             member.assignment = assignments.remove(id).unwrap_or_default();

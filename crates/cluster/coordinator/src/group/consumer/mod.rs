@@ -5,11 +5,10 @@ mod patterns;
 mod records;
 mod target;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronik_config::GroupConfig;
-use chronik_types::{Name, PartitionIndex, TopicId};
+use chronik_types::{Name, PartitionIndex, SortedMap, SortedSet, TopicId};
 use chronik_wire::messages::offset_commit_request::OffsetCommitRequestTopic;
 
 pub(in crate::group) use patterns::{check_pattern, refresh_patterns};
@@ -28,7 +27,7 @@ pub(in crate::group) type ConsumerMember = Member<Consumer>;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(in crate::group) struct Consumer {
     /// What each pattern matches.
-    pub(in crate::group) patterns: BTreeMap<Name, Arc<PatternValue>>,
+    pub(in crate::group) patterns: SortedMap<Name, Arc<PatternValue>>,
     /// The topics that the patterns match. Derived from `patterns`.
     matched: TopicCounts,
     /// Whether an older broker left a record of the group's topics, which the next change of the epoch deletes.
@@ -57,11 +56,11 @@ impl Policy for Consumer {
     type Key = TopicId;
     type Extra = ();
 
-    fn groups(state: &GroupState) -> &BTreeMap<Name, ConsumerGroup> {
+    fn groups(state: &GroupState) -> &SortedMap<Name, ConsumerGroup> {
         &state.consumer
     }
 
-    fn groups_mut(state: &mut GroupState) -> &mut BTreeMap<Name, ConsumerGroup> {
+    fn groups_mut(state: &mut GroupState) -> &mut SortedMap<Name, ConsumerGroup> {
         &mut state.consumer
     }
 
@@ -129,7 +128,7 @@ impl Policy for Consumer {
         }
     }
 
-    fn topics(group: &ConsumerGroup) -> BTreeSet<Name> {
+    fn topics(group: &ConsumerGroup) -> SortedSet<Name> {
         group.subscribed.names().chain(group.own.matched.names()).cloned().collect()
     }
 

@@ -3,11 +3,9 @@
 //!
 //! As in Kafka, a pattern has RE2 syntax and must match the whole topic name. Unused patterns are deleted.
 
-use std::collections::BTreeSet;
-
 use chronik_config::re2::{Pattern, PatternError};
-use chronik_types::ErrorCode;
 use chronik_types::Name;
+use chronik_types::{ErrorCode, SortedSet};
 
 use super::Consumer;
 use crate::group::api::{GroupError, Visible};
@@ -59,7 +57,7 @@ pub(in crate::group) fn refresh_patterns(
     visible: Option<&Visible>,
 ) -> bool {
     let group = draft.group();
-    let used: BTreeSet<Name> = group
+    let used: SortedSet<Name> = group
         .members
         .values()
         .filter_map(|member| member.metadata.subscribed_topic_regex.clone())

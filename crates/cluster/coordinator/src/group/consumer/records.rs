@@ -1,8 +1,6 @@
 //! Converts between the common records of a group and a consumer group's encoding of them.
 
-use std::collections::BTreeMap;
-
-use chronik_types::{Name, PartitionIndex, TopicId};
+use chronik_types::{Name, PartitionIndex, SortedMap, TopicId};
 
 use super::Consumer;
 use crate::group::modern::{Current, Epochs, GroupEpoch, MemberState, Record};
@@ -70,7 +68,7 @@ fn with_epochs(topics: &[AssignedTopic], otherwise: i32) -> Epochs<TopicId> {
 }
 
 fn assigned_topics(topics: &Epochs<TopicId>) -> Vec<AssignedTopic> {
-    let topic = |(topic_id, partitions): (&TopicId, &BTreeMap<PartitionIndex, i32>)| AssignedTopic {
+    let topic = |(topic_id, partitions): (&TopicId, &SortedMap<PartitionIndex, i32>)| AssignedTopic {
         topic_id: *topic_id,
         partitions: partitions.keys().copied().collect(),
         assignment_epochs: Some(partitions.values().copied().collect()),

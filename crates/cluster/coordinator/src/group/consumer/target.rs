@@ -1,9 +1,7 @@
 //! The target assignment, which the group's assignor computes whenever the group epoch has advanced.
 
-use std::collections::BTreeMap;
-
 use chronik_config::GroupConfig;
-use chronik_types::Name;
+use chronik_types::{Name, SortedMap};
 
 use super::{Consumer, ConsumerGroup};
 use crate::group::assignors::{Assignment, Spec, Subscriber, named, uniform};
@@ -15,13 +13,13 @@ pub(in crate::group) fn assign(
     group: &ConsumerGroup,
     options: &GroupConfig,
     view: &dyn View,
-) -> BTreeMap<Name, Assignment> {
+) -> SortedMap<Name, Assignment> {
     named(&assignor_name(group, options)).unwrap_or(uniform)(&spec(group, view))
 }
 
 /// Returns the assignor that most members prefer, or else the first one configured on the broker.
 pub(in crate::group) fn assignor_name(group: &ConsumerGroup, options: &GroupConfig) -> String {
-    let mut votes: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut votes: SortedMap<&str, usize> = SortedMap::new();
     for member in group.members.values() {
         if let Some(name) = &member.metadata.server_assignor {
             *votes.entry(name).or_default() += 1;
@@ -33,7 +31,7 @@ pub(in crate::group) fn assignor_name(group: &ConsumerGroup, options: &GroupConf
 
 fn spec(group: &ConsumerGroup, view: &dyn View) -> Spec {
     let known = Consumer::topics(group).into_iter().filter_map(|name| view.topic(&name));
-    let known: BTreeMap<Name, TopicView> = known.map(|topic| (topic.name.clone(), topic)).collect();
+    let known: SortedMap<Name, TopicView> = known.map(|topic| (topic.name.clone(), topic)).collect();
     let mut spec = Spec::default();
     spec.partitions.extend(known.values().map(|topic| (topic.id, topic.partitions)));
     for (id, member) in &group.members {

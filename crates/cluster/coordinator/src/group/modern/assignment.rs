@@ -4,10 +4,9 @@
 //! A job works on a copy of the group, and its result is written for that copy's epoch. The group may have changed
 //! meanwhile; then its epoch is ahead of the target's, and a later heartbeat starts the next job.
 
-use std::collections::BTreeMap;
 use std::fmt;
 
-use chronik_types::{Millis, Name};
+use chronik_types::{Millis, Name, SortedMap};
 
 use super::{Draft, Group, GroupEpoch, Partitions, Policy, Record};
 use crate::group::GroupShard;
@@ -22,7 +21,7 @@ pub(in crate::group) const WAITING_INTERVAL_MS: i32 = 500;
 const RETRY_MS: i32 = 5000;
 
 /// The target assignment of each member.
-pub(in crate::group) type Targets<P> = BTreeMap<Name, Partitions<<P as Policy>::Key>>;
+pub(in crate::group) type Targets<P> = SortedMap<Name, Partitions<<P as Policy>::Key>>;
 /// The records of the targets that have changed, each with its member's instance id.
 type NewTargets = Vec<(Option<Name>, Change)>;
 type Compute = Box<dyn FnOnce(&dyn View) -> NewTargets + Send>;
@@ -50,7 +49,7 @@ pub(in crate::group) struct Assignments {
     last_id: u64,
     /// The jobs that the broker has not taken yet.
     pub(in crate::group) due: Vec<AssignmentJob>,
-    groups: BTreeMap<Name, Progress>,
+    groups: SortedMap<Name, Progress>,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -197,7 +196,7 @@ impl<P: Policy> Draft<'_, P> {
 fn changed<P: Policy>(group: &Group<P>, mut targets: Targets<P>) -> Targets<P> {
     debug_assert!(targets.keys().eq(group.members.keys()), "every member has a target, and nobody else");
     if cfg!(debug_assertions) {
-        let mut given = std::collections::BTreeSet::new();
+        let mut given = chronik_types::SortedSet::new();
         for (key, partitions) in targets.values().flatten().filter(|(key, _)| P::is_exclusive(key)) {
             assert!(
                 partitions.iter().all(|at| given.insert((key, *at))),

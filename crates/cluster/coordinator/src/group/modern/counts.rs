@@ -1,11 +1,9 @@
 //! Counts how often each topic is subscribed to, so that a group's topics are known without visiting its members.
 
-use std::collections::BTreeMap;
-
-use chronik_types::Name;
+use chronik_types::{Name, SortedMap};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(in crate::group) struct TopicCounts(BTreeMap<Name, usize>);
+pub(in crate::group) struct TopicCounts(SortedMap<Name, usize>);
 
 impl TopicCounts {
     /// Replaces one subscription by another.

@@ -1,17 +1,16 @@
 //! The state of a group and its members, as built from their records.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use chronik_types::{Name, PartitionIndex};
+use chronik_types::{Name, PartitionIndex, SortedMap, SortedSet};
 
 use super::{Policy, TopicCounts};
 
 /// Sorted partitions by topic, or tasks by role and subtopology.
-pub(in crate::group) type Partitions<K> = BTreeMap<K, Vec<PartitionIndex>>;
+pub(in crate::group) type Partitions<K> = SortedMap<K, Vec<PartitionIndex>>;
 
 /// Like [`Partitions`], with an epoch for each partition.
-pub(in crate::group) type Epochs<K> = BTreeMap<K, BTreeMap<PartitionIndex, i32>>;
+pub(in crate::group) type Epochs<K> = SortedMap<K, SortedMap<PartitionIndex, i32>>;
 
 /// A member's progress in reconciling with its target assignment (`MemberState`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -137,8 +136,8 @@ pub(in crate::group) struct Group<P: Policy> {
     /// When the target assignment was made, by the wall clock; 0: unknown.
     pub(in crate::group) target_timestamp: i64,
     /// The target assignment of each member.
-    pub(in crate::group) target: BTreeMap<Name, Arc<Partitions<P::Key>>>,
-    pub(in crate::group) members: BTreeMap<Name, Arc<Member<P>>>,
+    pub(in crate::group) target: SortedMap<Name, Arc<Partitions<P::Key>>>,
+    pub(in crate::group) members: SortedMap<Name, Arc<Member<P>>>,
     /// The state that only this kind of group has.
     pub(in crate::group) own: P,
     /// Whether the group's epoch record exists.
@@ -149,7 +148,7 @@ pub(in crate::group) struct Group<P: Policy> {
     /// The topics that members subscribe to by name. Derived from `members`.
     pub(in crate::group) subscribed: TopicCounts,
     /// The instance id and the member id of each static member. Derived from `members`.
-    statics: BTreeSet<(Name, Name)>,
+    statics: SortedSet<(Name, Name)>,
 }
 
 impl<P: Policy> Default for Group<P> {
@@ -160,13 +159,13 @@ impl<P: Policy> Default for Group<P> {
             extra: P::Extra::default(),
             target_epoch: 0,
             target_timestamp: 0,
-            target: BTreeMap::new(),
-            members: BTreeMap::new(),
+            target: SortedMap::new(),
+            members: SortedMap::new(),
             own: P::default(),
             is_written: false,
             owners: Epochs::new(),
             subscribed: TopicCounts::default(),
-            statics: BTreeSet::new(),
+            statics: SortedSet::new(),
         }
     }
 }
@@ -195,7 +194,7 @@ impl<P: Policy> Group<P> {
     pub(in crate::group) fn size(&self) -> usize {
         self.members.len()
             + self.subscribed.names().len()
-            + self.owners.values().map(BTreeMap::len).sum::<usize>()
+            + self.owners.values().map(SortedMap::len).sum::<usize>()
     }
 
     /// Replaces a member's metadata, or with `None` removes the member.

@@ -1,9 +1,7 @@
 //! The steps of a heartbeat, in the order in which a policy calls them: start a draft, check the size limit, bump the
 //! group epoch, compute the target assignment, reconcile the member, and write it all as one batch.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use chronik_types::{ErrorCode, Name};
+use chronik_types::{ErrorCode, Name, SortedMap, SortedSet};
 
 use super::reconcile::reconcile;
 use super::{
@@ -116,7 +114,7 @@ impl<T> GroupShard<T> {
     ) -> bool {
         let changed = self.hashed.get(&draft.name).and_then(|version| at.view.topics_changed_since(*version));
         changed.is_none_or(|changed| {
-            let topics = if changed.is_empty() { BTreeSet::new() } else { P::topics(draft.group()) };
+            let topics = if changed.is_empty() { SortedSet::new() } else { P::topics(draft.group()) };
             changed.iter().any(|name| topics.contains(name))
         })
     }
@@ -159,7 +157,7 @@ impl<T> GroupShard<T> {
     ) -> Result<StepOutcome<P>, GroupError> {
         let group = draft.group();
         let member = group.member(id).expect("the heartbeat has written the member's metadata");
-        if member.state == MemberState::Unknown && !input.owned.is_some_and(BTreeMap::is_empty) {
+        if member.state == MemberState::Unknown && !input.owned.is_some_and(SortedMap::is_empty) {
             let message =
                 "A newer broker has stored this member's state. Give up everything, and join again.";
             return Err(GroupError::with_message(ErrorCode::FencedMemberEpoch, message));

@@ -3,9 +3,7 @@
 //! A member that sends the wrong epoch is fenced. The exception is its previous epoch, which it sends if the last
 //! response was lost.
 
-use std::collections::BTreeMap;
-
-use chronik_types::{ErrorCode, Name};
+use chronik_types::{ErrorCode, Name, SortedMap};
 
 use super::{Draft, Member, Owned, Policy, Record};
 use crate::group::api::GroupError;
@@ -105,7 +103,7 @@ fn check_epoch<P: Policy>(member: &Member<P>, sender: &Sender<'_, P::Key>) -> Re
 
 fn has_revoked<P: Policy>(owned: Owned<'_, P::Key>, member: &Member<P>) -> bool {
     // A member that has missed its promotion still reports the lesser role.
-    let promoted: BTreeMap<_, _> =
+    let promoted: SortedMap<_, _> =
         member.assigned.iter().filter_map(|(key, of)| Some((P::stand_in(key)?, of))).collect();
     owned.is_some_and(|owned| {
         owned.iter().all(|(key, partitions)| {

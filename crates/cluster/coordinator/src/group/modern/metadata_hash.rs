@@ -2,16 +2,14 @@
 //! assigned again. The same as Kafka's (`Utils.computeGroupHash`: XXH3 of each topic's id, name, partitions and racks,
 //! with topics sorted by name), so that a group that moves between Kafka and Chronik needs no rebalance.
 
-use std::collections::BTreeSet;
-
-use chronik_types::Name;
 use chronik_types::PartitionIndex;
+use chronik_types::{Name, SortedSet};
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::view::View;
 
 /// The hash of a group's topics.
-pub(in crate::group) fn metadata_hash(names: &BTreeSet<Name>, view: &dyn View) -> i64 {
+pub(in crate::group) fn metadata_hash(names: &SortedSet<Name>, view: &dyn View) -> i64 {
     let hashes: Vec<i64> = names.iter().filter_map(|name| topic_hash(name, view)).collect();
     if hashes.is_empty() {
         return 0;
@@ -65,7 +63,7 @@ mod tests {
     #[test]
     fn the_hash_matches_kafkas() {
         let mut cluster = Cluster::default();
-        let mut names = BTreeSet::new();
+        let mut names = SortedSet::new();
         let kafkas = [
             -2_256_653_703_013_522_753,
             7_478_358_342_140_718_339,
@@ -81,6 +79,6 @@ mod tests {
             names.insert(name);
         }
         assert_eq!(metadata_hash(&names, &cluster), 6_404_239_110_720_918_660);
-        assert_eq!(metadata_hash(&BTreeSet::new(), &cluster), 0);
+        assert_eq!(metadata_hash(&SortedSet::new(), &cluster), 0);
     }
 }

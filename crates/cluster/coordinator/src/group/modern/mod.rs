@@ -16,11 +16,10 @@ mod record;
 mod sessions;
 
 use std::cell::OnceCell;
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
 use chronik_config::{Bounded, GroupConfig};
-use chronik_types::{Name, PartitionIndex};
+use chronik_types::{Name, PartitionIndex, SortedMap, SortedSet};
 use chronik_wire::messages::offset_commit_request::OffsetCommitRequestTopic;
 
 pub use assignment::{Assigned, AssignmentJob};
@@ -51,8 +50,8 @@ pub(in crate::group) trait Policy:
     /// What the group's epoch record holds besides the epoch and the metadata hash.
     type Extra: Clone + Debug + Default + PartialEq + Send;
 
-    fn groups(state: &GroupState) -> &BTreeMap<Name, Group<Self>>;
-    fn groups_mut(state: &mut GroupState) -> &mut BTreeMap<Name, Group<Self>>;
+    fn groups(state: &GroupState) -> &SortedMap<Name, Group<Self>>;
+    fn groups_mut(state: &mut GroupState) -> &mut SortedMap<Name, Group<Self>>;
 
     /// Converts a record to this kind's encoding.
     fn change(group: &Name, record: Record<Self>) -> Change;
@@ -71,7 +70,7 @@ pub(in crate::group) trait Policy:
 
     fn limits(options: &GroupConfig) -> Limits;
     /// The topics whose metadata the assignment depends on, whether they exist or not.
-    fn topics(group: &Group<Self>) -> BTreeSet<Name>;
+    fn topics(group: &Group<Self>) -> SortedSet<Name>;
     /// The group's state in ListGroups.
     fn state_name(group: &Group<Self>) -> &'static str;
     /// Whether a partition under this key has at most one owner.

@@ -3,11 +3,9 @@
 //! Only a completed generation with its assignments, or an empty group, is written to the log; the rest is rebuilt from
 //! that on load. The decisions are made in `commands`, not here.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use bytes::Bytes;
-use chronik_types::Name;
 use chronik_types::{ErrorCode, Millis};
+use chronik_types::{Name, SortedMap, SortedSet};
 use chronik_wire::messages::join_group_request::JoinGroupRequestProtocol;
 use chronik_wire::messages::join_group_response::JoinGroupResponseMember;
 use chronik_wire::messages::{JoinGroupResponse, SyncGroupResponse};
@@ -75,16 +73,16 @@ pub(in crate::group) struct ClassicGroup<T> {
     pub(in crate::group) protocol_type: Option<Name>,
     pub(in crate::group) protocol: Option<Name>,
     pub(in crate::group) leader: Option<Name>,
-    pub(in crate::group) members: BTreeMap<Name, ClassicMember<T>>,
-    pub(in crate::group) statics: BTreeMap<Name, Name>,
+    pub(in crate::group) members: SortedMap<Name, ClassicMember<T>>,
+    pub(in crate::group) statics: SortedMap<Name, Name>,
     /// Members that have been given an id and have not joined with it.
-    pub(in crate::group) pending_joins: BTreeSet<Name>,
+    pub(in crate::group) pending_joins: SortedSet<Name>,
     /// Members of the generation that have not asked for their assignment.
-    pub(in crate::group) pending_syncs: BTreeSet<Name>,
+    pub(in crate::group) pending_syncs: SortedSet<Name>,
     /// A new member has joined since the initial delay began.
     pub(in crate::group) new_member_added: bool,
     /// The topics that the members subscribe to; `None` if that cannot be known.
-    pub(in crate::group) topics: Option<BTreeSet<Name>>,
+    pub(in crate::group) topics: Option<SortedSet<Name>>,
 }
 
 impl<T> ClassicGroup<T> {
@@ -98,10 +96,10 @@ impl<T> ClassicGroup<T> {
             protocol_type: None,
             protocol: None,
             leader: None,
-            members: BTreeMap::new(),
-            statics: BTreeMap::new(),
-            pending_joins: BTreeSet::new(),
-            pending_syncs: BTreeSet::new(),
+            members: SortedMap::new(),
+            statics: SortedMap::new(),
+            pending_joins: SortedSet::new(),
+            pending_syncs: SortedSet::new(),
             new_member_added: false,
             topics: None,
         }
@@ -268,15 +266,15 @@ impl<T> ClassicGroup<T> {
     }
 
     /// What the members subscribe to, if they are consumers whose metadata can be read.
-    pub(in crate::group) fn subscribed_topics(&self) -> Option<BTreeSet<Name>> {
+    pub(in crate::group) fn subscribed_topics(&self) -> Option<SortedSet<Name>> {
         if !self.has_consumer_protocol() {
             return None;
         }
         if self.members.is_empty() {
-            return Some(BTreeSet::new());
+            return Some(SortedSet::new());
         }
         let protocol = self.protocol.as_ref()?;
-        let mut topics = BTreeSet::new();
+        let mut topics = SortedSet::new();
         for member in self.members.values() {
             topics.extend(subscription::topics(&member.metadata(Some(protocol)))?);
         }

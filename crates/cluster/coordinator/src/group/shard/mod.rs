@@ -9,10 +9,10 @@ mod classic;
 mod timers;
 
 use std::cell::Cell;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
-use chronik_types::{ErrorCode, LeaderEpoch, Millis};
+use chronik_types::{ErrorCode, LeaderEpoch, Millis, SortedMap, SortedSet};
 
 pub(in crate::group) use self::classic::{
     CONSUMER, ClassicGroup, ClassicMember, ClassicState, join_error, protocol_bytes, sync_error,
@@ -54,21 +54,21 @@ pub struct GroupShard<T> {
     pub(super) options: Arc<GroupConfig>,
     ledger: Ledger<GroupState, T, GroupReply>,
     /// The live state of the classic groups, which can be ahead of their records.
-    pub(super) classic: BTreeMap<Name, ClassicGroup<T>>,
+    pub(super) classic: SortedMap<Name, ClassicGroup<T>>,
     /// The groups that are in their initial rebalance delay.
-    pub(super) initial: BTreeMap<Name, Initial>,
+    pub(super) initial: SortedMap<Name, Initial>,
     pub(super) shares: ShareJobs<T>,
     pub(super) assignments: Assignments,
     pub(super) timers: Timers,
     /// The groups that have no timers and no state in memory, and whose offsets do not expire.
-    pub(super) suspended: BTreeSet<Name>,
+    pub(super) suspended: SortedSet<Name>,
     /// The groups that the running check for expired offsets has yet to visit.
-    pub(super) expiring: BTreeSet<Name>,
+    pub(super) expiring: SortedSet<Name>,
     pub(super) topic_deletions: VecDeque<TopicDeletion>,
     /// The version of the metadata image at which each modern group's metadata hash was last checked.
-    pub(super) hashed: BTreeMap<Name, i64>,
+    pub(super) hashed: SortedMap<Name, i64>,
     /// The in-memory state of the streams groups that have members.
-    pub(super) streams: BTreeMap<Name, Live>,
+    pub(super) streams: SortedMap<Name, Live>,
     /// The epoch bumps of streams groups that the metrics have not counted yet.
     pub(super) streams_rebalances: Cell<u64>,
 }
@@ -79,22 +79,22 @@ impl<T> GroupShard<T> {
         options: Arc<GroupConfig>,
         machine: Machine<GroupState>,
         log: Log,
-        suspended: BTreeSet<Name>,
+        suspended: SortedSet<Name>,
         at: &EventContext<'_>,
     ) -> Self {
         let mut shard = GroupShard {
             options,
             ledger: Ledger::new(machine, log),
-            classic: BTreeMap::new(),
-            initial: BTreeMap::new(),
+            classic: SortedMap::new(),
+            initial: SortedMap::new(),
             shares: ShareJobs::new(),
             assignments: Assignments::default(),
             timers: Timers::default(),
             suspended,
-            expiring: BTreeSet::new(),
+            expiring: SortedSet::new(),
             topic_deletions: VecDeque::new(),
-            hashed: BTreeMap::new(),
-            streams: BTreeMap::new(),
+            hashed: SortedMap::new(),
+            streams: SortedMap::new(),
             streams_rebalances: Cell::new(0),
         };
         shard.load(at);
@@ -105,14 +105,14 @@ impl<T> GroupShard<T> {
         self.schedule_expiry(at);
         let state = self.state();
         let modern = state.modern_groups().into_iter().map(|(name, _)| name);
-        let names: BTreeSet<Name> = state.classic.keys().chain(modern).cloned().collect();
+        let names: SortedSet<Name> = state.classic.keys().chain(modern).cloned().collect();
         for name in &names {
             self.load_group(at, name);
         }
     }
 
     /// Loads the groups that are no longer `suspended`.
-    pub fn resume(&mut self, at: &EventContext<'_>, suspended: BTreeSet<Name>) {
+    pub fn resume(&mut self, at: &EventContext<'_>, suspended: SortedSet<Name>) {
         let resumed: Vec<Name> = self.suspended.extract_if(.., |name| !suspended.contains(name)).collect();
         for name in &resumed {
             self.load_group(at, name);
@@ -173,7 +173,7 @@ impl<T> GroupShard<T> {
     }
 
     /// Returns the partitions for which the group has an offset in an open transaction.
-    pub(super) fn pending_partitions(&self, group: &str) -> BTreeSet<(Name, PartitionIndex)> {
+    pub(super) fn pending_partitions(&self, group: &str) -> SortedSet<(Name, PartitionIndex)> {
         let first =
             OffsetKey { group: group.into(), topic: Name::default(), partition: PartitionIndex(i32::MIN) };
         let of_group = self.ledger.machine().pending_keys(first, |key| *key.group == *group);
@@ -318,7 +318,7 @@ impl<T> GroupShard<T> {
         let (mut callers, undone) = self.ledger.refused();
         // Offset commits have no derived state, so only the other changes need their group rebuilt.
         let undone = undone.iter().filter(|change| !matches!(change, Change::Offset(..)));
-        let groups: BTreeSet<Name> = undone.map(|change| change.group().clone()).collect();
+        let groups: SortedSet<Name> = undone.map(|change| change.group().clone()).collect();
         callers.extend(self.shares.refused(self.ledger.end(), &groups));
         for name in &groups {
             callers

@@ -1,9 +1,7 @@
 //! The timers of a group shard.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use chronik_types::Millis;
 use chronik_types::Name;
+use chronik_types::{Millis, SortedMap, SortedSet};
 
 /// Identifies a timer by its purpose, group and, where relevant, member.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,8 +42,8 @@ impl Timer {
 /// Deadlines on the monotonic clock.
 #[derive(Debug, Default)]
 pub(in crate::group) struct Timers {
-    deadlines: BTreeMap<Timer, Millis>,
-    order: BTreeSet<(Millis, Timer)>,
+    deadlines: SortedMap<Timer, Millis>,
+    order: SortedSet<(Millis, Timer)>,
 }
 
 impl Timers {

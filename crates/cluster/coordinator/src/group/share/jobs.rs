@@ -6,9 +6,7 @@
 //! a deletion has no epoch in the protocol. Jobs are not durable: after a coordinator change, the next heartbeat or the
 //! client's retry starts a new one.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use chronik_types::{Millis, Name, Offset, PartitionIndex, TopicId};
+use chronik_types::{Millis, Name, Offset, PartitionIndex, SortedMap, SortedSet, TopicId};
 use chronik_wire::messages::{AlterShareGroupOffsetsResponse, DeleteShareGroupOffsetsResponse};
 
 use super::Share;
@@ -35,28 +33,28 @@ pub(in crate::group) struct ShareJobs<T> {
     /// The jobs that start once the log is committed up to an offset.
     waiting: Vec<(Offset, ShareJob)>,
     /// The id of each group's job, and the admin request that waits for it.
-    running: BTreeMap<Name, (u64, Option<(T, ShareRequester)>)>,
+    running: SortedMap<Name, (u64, Option<(T, ShareRequester)>)>,
     /// The groups whose partitions a heartbeat must check again, and from when on.
-    recheck: BTreeMap<Name, Recheck>,
+    recheck: SortedMap<Name, Recheck>,
     /// The heartbeats that wait for their group's initialization, with their member ids.
-    pub(in crate::group) held: BTreeMap<Name, Vec<(T, Name)>>,
+    pub(in crate::group) held: SortedMap<Name, Vec<(T, Name)>>,
     /// The topics that did not exist while a group's members subscribed to them. Whatever such a topic holds once it
     /// exists was written after they had joined.
-    pub(in crate::group) awaited: BTreeMap<Name, BTreeSet<Name>>,
+    pub(in crate::group) awaited: SortedMap<Name, SortedSet<Name>>,
 }
 
 struct Recheck {
     from: Millis,
     /// Where the partitions of a failed initialization were to start.
-    starts: BTreeMap<(TopicId, PartitionIndex), Start>,
+    starts: SortedMap<(TopicId, PartitionIndex), Start>,
 }
 
 impl<T> ShareJobs<T> {
     pub(in crate::group) fn new() -> Self {
-        let running = BTreeMap::new();
-        let recheck = BTreeMap::new();
-        let held = BTreeMap::new();
-        ShareJobs { last_id: 0, waiting: Vec::new(), running, recheck, held, awaited: BTreeMap::new() }
+        let running = SortedMap::new();
+        let recheck = SortedMap::new();
+        let held = SortedMap::new();
+        ShareJobs { last_id: 0, waiting: Vec::new(), running, recheck, held, awaited: SortedMap::new() }
     }
 
     pub(in crate::group) fn is_running(&self, group: &str) -> bool {
@@ -88,9 +86,9 @@ impl<T> ShareJobs<T> {
 
     /// Drops the jobs whose records were rolled back because the log now ends at `end`, and the held heartbeats of
     /// `groups`. Returns their callers.
-    pub(in crate::group) fn refused(&mut self, end: Offset, groups: &BTreeSet<Name>) -> Vec<T> {
+    pub(in crate::group) fn refused(&mut self, end: Offset, groups: &SortedSet<Name>) -> Vec<T> {
         let mut callers = Vec::new();
-        let dropped: BTreeSet<Name> =
+        let dropped: SortedSet<Name> =
             self.waiting.extract_if(.., |(until, _)| *until > end).map(|(_, job)| job.group).collect();
         for group in &dropped {
             callers.extend(
@@ -166,7 +164,7 @@ impl<T> GroupShard<T> {
     /// A topic counts as done only if all of its partitions are. Otherwise the others would later be taken for
     /// partitions that were added to a known topic. Returns whether all topics are done.
     fn record_results(&mut self, at: &EventContext<'_>, job: &ShareJob) -> bool {
-        let failed: BTreeSet<TopicId> =
+        let failed: SortedSet<TopicId> =
             job.partitions.iter().filter(|one| !one.error.is_none()).map(|one| one.topic).collect();
         let mut draft = Draft::<Share>::new(self.state(), &job.group);
         draft.edit_partitions(at.view, |partitions| {

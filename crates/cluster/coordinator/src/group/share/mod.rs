@@ -6,11 +6,10 @@ mod jobs;
 mod partitions;
 mod records;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronik_config::GroupConfig;
-use chronik_types::{Name, PartitionIndex, TopicId};
+use chronik_types::{Name, PartitionIndex, SortedMap, SortedSet, TopicId};
 
 pub(in crate::group) use jobs::{ShareJobs, ShareRequester};
 pub(in crate::group) use partitions::SharePartitions;
@@ -40,11 +39,11 @@ impl Policy for Share {
     type Key = TopicId;
     type Extra = ();
 
-    fn groups(state: &GroupState) -> &BTreeMap<Name, ShareGroup> {
+    fn groups(state: &GroupState) -> &SortedMap<Name, ShareGroup> {
         &state.share
     }
 
-    fn groups_mut(state: &mut GroupState) -> &mut BTreeMap<Name, ShareGroup> {
+    fn groups_mut(state: &mut GroupState) -> &mut SortedMap<Name, ShareGroup> {
         &mut state.share
     }
 
@@ -80,7 +79,7 @@ impl Policy for Share {
         }
     }
 
-    fn topics(group: &ShareGroup) -> BTreeSet<Name> {
+    fn topics(group: &ShareGroup) -> SortedSet<Name> {
         group.subscribed.names().cloned().collect()
     }
 
@@ -154,7 +153,7 @@ fn assignable(group: &ShareGroup, view: &dyn View) -> Partitions<TopicId> {
 /// Whether an assignable partition is in no member's target assignment.
 pub(in crate::group) fn has_unassigned(group: &ShareGroup, view: &dyn View) -> bool {
     let targets = group.target.iter().filter(|(id, _)| group.members.contains_key(*id));
-    let mut left: BTreeSet<_> = flatten(&assignable(group, view)).collect();
+    let mut left: SortedSet<_> = flatten(&assignable(group, view)).collect();
     let mut assigned = targets.flat_map(|(_, target)| flatten(target));
     !left.is_empty() && !assigned.any(|partition| left.remove(&partition) && left.is_empty())
 }
@@ -164,10 +163,10 @@ fn flatten(topics: &Partitions<TopicId>) -> impl Iterator<Item = (TopicId, Parti
 }
 
 /// Computes the target assignment of every member.
-pub(in crate::group) fn assign(group: &ShareGroup, view: &dyn View) -> BTreeMap<Name, Assignment> {
+pub(in crate::group) fn assign(group: &ShareGroup, view: &dyn View) -> SortedMap<Name, Assignment> {
     let subscriber = |(id, member): (&Name, &Arc<ShareMember>)| {
         let names = member.metadata.subscribed_topic_names.iter();
-        let topics: BTreeSet<TopicId> = names.filter_map(|name| Some(view.topic(name)?.id)).collect();
+        let topics: SortedSet<TopicId> = names.filter_map(|name| Some(view.topic(name)?.id)).collect();
         let target = group.target_of(id).cloned().unwrap_or_default();
         (id.clone(), Subscriber { instance_id: None, topics: topics.into_iter().collect(), target })
     };

@@ -4,22 +4,20 @@
 //! deleted. So whatever is interrupted, no state exists that the group does not know of, and none is missing for an
 //! initialized partition.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use chronik_types::{Name, PartitionIndex, TopicId};
+use chronik_types::{Name, PartitionIndex, SortedMap, SortedSet, TopicId};
 
 use crate::group::records::{Change, DeletingTopic, GroupKey, SharePartitionsValue, ShareTopic};
 use crate::view::TopicView;
 
 /// Topics with their names and some of their partitions.
-type Topics = BTreeMap<TopicId, (Name, BTreeSet<PartitionIndex>)>;
+type Topics = SortedMap<TopicId, (Name, SortedSet<PartitionIndex>)>;
 
 /// The content of the group's `ShareGroupStatePartitionMetadata` record.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(in crate::group) struct SharePartitions {
     initializing: Topics,
     initialized: Topics,
-    deleting: BTreeMap<TopicId, Name>,
+    deleting: SortedMap<TopicId, Name>,
 }
 
 impl SharePartitions {
@@ -54,7 +52,7 @@ impl SharePartitions {
     }
 
     /// The topics that may have state.
-    pub(in crate::group) fn topics(&self) -> BTreeSet<TopicId> {
+    pub(in crate::group) fn topics(&self) -> SortedSet<TopicId> {
         self.initializing.keys().chain(self.initialized.keys()).chain(self.deleting.keys()).copied().collect()
     }
 
@@ -86,7 +84,7 @@ impl SharePartitions {
         if !self.is_initialized(topic.id, index) {
             self.initializing
                 .entry(topic.id)
-                .or_insert_with(|| (topic.name.clone(), BTreeSet::new()))
+                .or_insert_with(|| (topic.name.clone(), SortedSet::new()))
                 .1
                 .insert(index);
         }
@@ -95,7 +93,7 @@ impl SharePartitions {
     pub(super) fn end_initializing(&mut self, topic: TopicId, index: PartitionIndex) {
         let Some((name, partitions)) = self.initializing.get_mut(&topic) else { return };
         partitions.remove(&index);
-        self.initialized.entry(topic).or_insert_with(|| (name.clone(), BTreeSet::new())).1.insert(index);
+        self.initialized.entry(topic).or_insert_with(|| (name.clone(), SortedSet::new())).1.insert(index);
         if partitions.is_empty() {
             self.initializing.remove(&topic);
         }

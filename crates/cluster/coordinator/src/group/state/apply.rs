@@ -1,8 +1,6 @@
 //! How a record changes the state, how it is undone, and how the state is converted back into records.
 
-use std::collections::BTreeMap;
-
-use chronik_types::Name;
+use chronik_types::{Name, SortedMap};
 
 use super::GroupState;
 use crate::group::kind::{ModernKind, with_policy};
@@ -81,7 +79,7 @@ impl GroupState {
 
 const HAS_KIND: &str = "every other record belongs to a kind of modern group";
 
-fn entry<'a, V: Default>(map: &'a mut BTreeMap<Name, V>, key: &Name) -> &'a mut V {
+fn entry<'a, V: Default>(map: &'a mut SortedMap<Name, V>, key: &Name) -> &'a mut V {
     if !map.contains_key(key) {
         map.insert(key.clone(), V::default());
     }

@@ -7,11 +7,9 @@
 mod apply;
 mod offsets;
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use chronik_types::codec::DecodeError;
-use chronik_types::{Name, PartitionIndex, TopicId};
+use chronik_types::{Name, PartitionIndex, SortedMap, TopicId};
 
 use crate::Encoded;
 use crate::group::consumer::ConsumerGroup;
@@ -26,15 +24,15 @@ pub use offsets::Offsets;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct GroupState {
     /// The committed offsets of each group that has any.
-    pub(super) offsets: BTreeMap<Name, Offsets>,
+    pub(super) offsets: SortedMap<Name, Offsets>,
     /// The generation of each classic group that was written last.
-    pub(super) classic: BTreeMap<Name, GroupValue>,
+    pub(super) classic: SortedMap<Name, GroupValue>,
     /// The consumer groups.
-    pub(super) consumer: BTreeMap<Name, ConsumerGroup>,
+    pub(super) consumer: SortedMap<Name, ConsumerGroup>,
     /// The share groups.
-    pub(super) share: BTreeMap<Name, ShareGroup>,
+    pub(super) share: SortedMap<Name, ShareGroup>,
     /// The streams groups.
-    pub(super) streams: BTreeMap<Name, StreamsGroup>,
+    pub(super) streams: SortedMap<Name, StreamsGroup>,
 }
 
 impl GroupState {

@@ -1,15 +1,13 @@
 //! The committed offsets of one group.
 
-use std::collections::BTreeMap;
-
-use chronik_types::Name;
 use chronik_types::PartitionIndex;
+use chronik_types::{Name, SortedMap};
 
 use crate::group::records::OffsetValue;
 
 /// Committed offsets by topic and partition. Never empty in the state, where a group without offsets has no entry.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Offsets(BTreeMap<Name, BTreeMap<PartitionIndex, OffsetValue>>);
+pub struct Offsets(SortedMap<Name, SortedMap<PartitionIndex, OffsetValue>>);
 
 impl Offsets {
     /// What was committed for a partition.
@@ -36,7 +34,7 @@ impl Offsets {
 
     /// Returns the number of offsets.
     pub fn len(&self) -> usize {
-        self.0.values().map(BTreeMap::len).sum()
+        self.0.values().map(SortedMap::len).sum()
     }
 
     pub fn is_empty(&self) -> bool {
@@ -47,7 +45,7 @@ impl Offsets {
         if let Some(of) = self.0.get_mut(topic) {
             of.insert(partition, value);
         } else {
-            self.0.insert(topic.clone(), BTreeMap::from([(partition, value)]));
+            self.0.insert(topic.clone(), SortedMap::from([(partition, value)]));
         }
     }
 

@@ -3,10 +3,9 @@
 //! A member gets the list whenever the epoch that it sends is not the list's. The epoch is a hash of the list, so it
 //! needs no record and means the same at every coordinator.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{Hash, Hasher};
 
-use chronik_types::{Name, PartitionIndex};
+use chronik_types::{Name, PartitionIndex, SortedMap, SortedSet};
 use chronik_wire::messages::streams_group_heartbeat_response::{
     Endpoint, EndpointToPartitions, TopicPartition,
 };
@@ -23,12 +22,12 @@ pub(super) struct Endpoints {
     pub(super) list: Vec<EndpointToPartitions>,
 }
 
-type ByTopic = BTreeMap<Name, BTreeSet<PartitionIndex>>;
+type ByTopic = SortedMap<Name, SortedSet<PartitionIndex>>;
 
 impl Endpoints {
     pub(super) fn new(group: &StreamsGroup, layout: &Layout) -> Endpoints {
         // The threads of an instance share its endpoint.
-        let mut all: BTreeMap<(Name, u16), (ByTopic, ByTopic)> = BTreeMap::new();
+        let mut all: SortedMap<(Name, u16), (ByTopic, ByTopic)> = SortedMap::new();
         for member in group.members.values() {
             let Some(endpoint) = &member.metadata.user_endpoint else { continue };
             let (active, standby) = all.entry((endpoint.host.clone(), endpoint.port)).or_default();

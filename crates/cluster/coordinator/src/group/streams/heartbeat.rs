@@ -6,11 +6,10 @@
 //! create.
 
 use std::cell::OnceCell;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use chronik_config::StreamsGroupConfig;
-use chronik_types::{ErrorCode, Name, PartitionIndex};
+use chronik_types::{ErrorCode, Name, PartitionIndex, SortedSet};
 use chronik_wire::messages::StreamsGroupHeartbeatResponse;
 use chronik_wire::messages::streams_group_heartbeat_response::{Status, TaskIds};
 
@@ -280,7 +279,7 @@ fn tasks_of_siblings(
     group: &StreamsGroup,
     id: &Name,
     member: &StreamsMember,
-) -> BTreeSet<(Name, PartitionIndex)> {
+) -> SortedSet<(Name, PartitionIndex)> {
     let others = group.members.iter().filter(|(other, _)| *other != id).map(|(_, other)| other);
     let siblings = others.filter(|other| other.metadata.process_id == member.metadata.process_id);
     let held = siblings.flat_map(|sibling| sibling.assigned.iter().chain(&sibling.pending_revocation));
@@ -329,7 +328,7 @@ fn statuses(beat: &Beat<'_>, group: &StreamsGroup, member: &StreamsMember, live:
         );
     }
     all.extend(live.layout.problem.clone());
-    let present: BTreeSet<&Name> = member.metadata.client_tags.iter().map(|tag| &tag.key).collect();
+    let present: SortedSet<&Name> = member.metadata.client_tags.iter().map(|tag| &tag.key).collect();
     let missing = beat.config.rack_tags.iter().filter(|key| !present.contains(key));
     let missing: Vec<Name> = missing.cloned().collect();
     if beat.request.version >= 1 && !missing.is_empty() {

@@ -5,10 +5,8 @@
 //! that of the subtopology that writes it, or of the topics that it is joined with. A changelog has one partition for
 //! each task. The counts must equal Kafka's, or each would refuse the topics that the other has created.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use chronik_types::Name;
 use chronik_types::java::sort_as_hash_map;
+use chronik_types::{Name, SortedMap, SortedSet};
 use chronik_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use chronik_wire::messages::streams_group_heartbeat_response::Status;
 
@@ -21,13 +19,13 @@ use crate::view::View;
 pub(super) const INPUT_PARTITIONS_MAX: usize = 40_000;
 
 /// Partition counts by topic.
-type Counts = BTreeMap<Name, usize>;
+type Counts = SortedMap<Name, usize>;
 
 /// A topology applied to the cluster's topics.
 #[derive(Debug, Default)]
 pub(super) struct Layout {
     /// The tasks of each subtopology. Empty if they cannot be derived.
-    pub(super) tasks: BTreeMap<Name, TaskSet>,
+    pub(super) tasks: SortedMap<Name, TaskSet>,
     /// The partition count that each internal topic must have.
     pub(super) internal: Counts,
     /// Why no task can be assigned.
@@ -61,7 +59,7 @@ impl Layout {
 fn derive(topology: &TopologyValue, view: &dyn View) -> Result<Layout, Status> {
     let existing = |name: &Name| view.topic(name).map(|topic| topic.partitions);
     let sources = topology.subtopologies.iter().flat_map(|of| &of.source_topics);
-    let absent: BTreeSet<&Name> = sources.filter(|name| existing(name).is_none()).collect();
+    let absent: SortedSet<&Name> = sources.filter(|name| existing(name).is_none()).collect();
     if !absent.is_empty() {
         let detail = format!("Source topics {} are missing.", summarize(absent));
         return Err(StreamsStatus::MissingSourceTopics.with(detail));
@@ -69,7 +67,7 @@ fn derive(topology: &TopologyValue, view: &dyn View) -> Result<Layout, Status> {
     let mut decided = repartition_counts(topology, |name| existing(name).unwrap_or(0));
     copartition(topology, &existing, &mut decided)?;
     let mut layout = Layout::default();
-    let mut internal = BTreeMap::new();
+    let mut internal = SortedMap::new();
     for of in &topology.subtopologies {
         let count = |name: &Name| existing(name).or_else(|| decided.get(name).copied()).unwrap_or(0);
         let inputs: Vec<(Name, usize)> = of.inputs().map(|name| (name.clone(), count(name))).collect();
@@ -133,8 +131,8 @@ fn in_kafkas_order(topology: &TopologyValue) -> Vec<&Subtopology> {
 pub(super) fn repartition_counts(topology: &TopologyValue, source: impl Fn(&Name) -> usize) -> Counts {
     let all = in_kafkas_order(topology);
     let mut counts = fixed_counts(topology);
-    let mut readers: BTreeMap<&Name, Vec<usize>> = BTreeMap::new();
-    let mut due = BTreeSet::new();
+    let mut readers: SortedMap<&Name, Vec<usize>> = SortedMap::new();
+    let mut due = SortedSet::new();
     for (position, of) in all.iter().enumerate() {
         for topic in &of.repartition_source_topics {
             readers.entry(&topic.name).or_default().push(position);
@@ -168,7 +166,7 @@ fn copartition(
 ) -> Result<(), Status> {
     let fixed = fixed_counts(topology);
     let all = topology.subtopologies.iter();
-    let repartition: BTreeSet<&Name> =
+    let repartition: SortedSet<&Name> =
         all.flat_map(|of| &of.repartition_source_topics).map(|topic| &topic.name).collect();
     // For a join of repartition topics alone, Kafka takes the count of any fixed topic, even one outside the join.
     let fixed_elsewhere = same_count(fixed.iter().map(|(name, count)| (name, *count))).unwrap_or_default();
@@ -198,7 +196,7 @@ fn copartition(
 
 /// Returns the partition count that all of these topics have; `None` if there are no topics.
 fn same_count<'a>(topics: impl Iterator<Item = (&'a Name, usize)>) -> Result<Option<usize>, Status> {
-    let topics: BTreeMap<&Name, usize> = topics.collect();
+    let topics: SortedMap<&Name, usize> = topics.collect();
     let first = topics.values().next().copied();
     if topics.values().all(|count| Some(*count) == first) {
         return Ok(first);

@@ -1,10 +1,9 @@
 //! What the coordinator knows about a streams group only in memory. It exists while the group has members, and their
 //! heartbeats fill it again after a coordinator change.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use chronik_types::{Millis, Name, PartitionIndex};
+use chronik_types::{Millis, Name, PartitionIndex, SortedMap};
 
 use super::StreamsGroup;
 use super::endpoints::Endpoints;
@@ -13,7 +12,7 @@ use super::topology::Topology;
 use crate::view::View;
 
 /// For each task, the sum of the offsets of its changelogs.
-pub(super) type TaskOffsets = BTreeMap<(Name, PartitionIndex), i64>;
+pub(super) type TaskOffsets = SortedMap<(Name, PartitionIndex), i64>;
 
 /// What a member has last reported about the state on its disk.
 #[derive(Debug, Default)]
@@ -32,7 +31,7 @@ pub(in crate::group) struct Live {
     pub(super) delayed_until: Option<Millis>,
     /// The first member that asked the application to shut down.
     pub(super) shutdown_by: Option<Name>,
-    pub(super) reported: BTreeMap<Name, Reported>,
+    pub(super) reported: SortedMap<Name, Reported>,
     /// `None` after a change of the group.
     pub(super) endpoints: Option<Endpoints>,
     /// When a member was last asked for the topology description, on the monotonic clock.

@@ -16,11 +16,10 @@ mod status;
 mod target;
 mod topology;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronik_config::GroupConfig;
-use chronik_types::{Name, PartitionIndex};
+use chronik_types::{Name, PartitionIndex, SortedMap, SortedSet};
 use chronik_wire::messages::offset_commit_request::OffsetCommitRequestTopic;
 
 pub(in crate::group) use live::Live;
@@ -77,11 +76,11 @@ impl Policy for Streams {
     /// The epoch record, with 0 for the epoch and the hash.
     type Extra = StreamsEpochValue;
 
-    fn groups(state: &GroupState) -> &BTreeMap<Name, StreamsGroup> {
+    fn groups(state: &GroupState) -> &SortedMap<Name, StreamsGroup> {
         &state.streams
     }
 
-    fn groups_mut(state: &mut GroupState) -> &mut BTreeMap<Name, StreamsGroup> {
+    fn groups_mut(state: &mut GroupState) -> &mut SortedMap<Name, StreamsGroup> {
         &mut state.streams
     }
 
@@ -117,7 +116,7 @@ impl Policy for Streams {
         }
     }
 
-    fn topics(group: &StreamsGroup) -> BTreeSet<Name> {
+    fn topics(group: &StreamsGroup) -> SortedSet<Name> {
         group.own.topology.as_ref().map(|topology| topology.required_topics()).unwrap_or_default()
     }
 

@@ -1,8 +1,6 @@
 //! Validates the fields of a StreamsGroupHeartbeat, and converts them to what the group keeps.
 
-use std::collections::BTreeMap;
-
-use chronik_types::Name;
+use chronik_types::{Name, SortedMap};
 use chronik_wire::messages::streams_group_heartbeat_request::TaskOffset;
 
 use super::layout::Layout;
@@ -109,7 +107,7 @@ pub(super) fn updated_metadata(
     request: &StreamsHeartbeat,
 ) -> StreamsMemberValue {
     let tags = request.client_tags.as_ref().map(|tags| {
-        let tags: BTreeMap<&Name, &Name> = tags.iter().map(|tag| (&tag.key, &tag.value)).collect();
+        let tags: SortedMap<&Name, &Name> = tags.iter().map(|tag| (&tag.key, &tag.value)).collect();
         tags.into_iter().map(|(key, value)| ClientTag { key: key.clone(), value: value.clone() }).collect()
     });
     let endpoint = request.user_endpoint.as_ref().map(|at| Endpoint { host: at.host.clone(), port: at.port });

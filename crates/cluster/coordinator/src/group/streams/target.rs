@@ -1,11 +1,10 @@
 //! Computes a streams group's target assignment: collects the assignor's input, and converts its result.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_config::StreamsGroupConfig;
-use chronik_types::{Name, PartitionIndex};
+use chronik_types::{Name, PartitionIndex, SortedMap};
 
 use super::assignor::{self, Claim, Task, Thread, Tie};
 use super::layout::Layout;
@@ -32,7 +31,7 @@ fn tag<'a>(member: &'a StreamsMemberValue, key: &Name) -> Option<&'a Name> {
 /// What the assignor needs besides the group.
 pub(super) struct Input {
     layout: Arc<Layout>,
-    offsets: BTreeMap<Name, Arc<TaskOffsets>>,
+    offsets: SortedMap<Name, Arc<TaskOffsets>>,
     config: StreamsGroupConfig,
 }
 
@@ -56,12 +55,12 @@ impl Input {
 }
 
 /// Returns every member's target assignment, which is empty unless all topics are in order.
-pub(super) fn assign(group: &StreamsGroup, input: &Input) -> BTreeMap<Name, Partitions<TaskKey>> {
+pub(super) fn assign(group: &StreamsGroup, input: &Input) -> SortedMap<Name, Partitions<TaskKey>> {
     let Input { layout, config, .. } = input;
     let mut tasks = Vec::new();
     let mut subtopologies = Vec::new();
     // The indexes of each subtopology's tasks.
-    let mut ranges = BTreeMap::new();
+    let mut ranges = SortedMap::new();
     for (id, set) in layout.tasks.iter().filter(|_| layout.is_ready()) {
         ranges.insert(id, tasks.len()..tasks.len() + set.count);
         let task = |partition| Task { partition, is_stateful: set.is_stateful, claims: Vec::new() };
@@ -86,7 +85,7 @@ pub(super) fn assign(group: &StreamsGroup, input: &Input) -> BTreeMap<Name, Part
                 );
             }
         }
-        for (subtopology, partition) in offsets.into_iter().flat_map(BTreeMap::keys) {
+        for (subtopology, partition) in offsets.into_iter().flat_map(SortedMap::keys) {
             claim(Tie::State, subtopology, *partition);
         }
         let tags = config.rack_tags.iter().map(|key| tag(&member.metadata, key).cloned()).collect();

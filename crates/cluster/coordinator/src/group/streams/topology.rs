@@ -4,9 +4,7 @@
 //! A topology from a client is checked before it is stored, so that Kafka can load every record that is written here.
 //! One from the log is taken as it is.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use chronik_types::{ErrorCode, Name};
+use chronik_types::{ErrorCode, Name, SortedMap, SortedSet};
 use chronik_wire::messages::streams_group_heartbeat_request as wire;
 
 use super::layout::repartition_counts;
@@ -19,7 +17,7 @@ pub(super) struct Topology {
     /// The topology's record.
     pub(super) value: TopologyValue,
     /// For each source and repartition topic, the id of the subtopology that reads it.
-    readers: BTreeMap<Name, Name>,
+    readers: SortedMap<Name, Name>,
 }
 
 impl Topology {
@@ -36,14 +34,14 @@ impl Topology {
     }
 
     /// The topics that must exist before tasks are assigned.
-    pub(super) fn required_topics(&self) -> BTreeSet<Name> {
+    pub(super) fn required_topics(&self) -> SortedSet<Name> {
         let changelogs = self.value.subtopologies.iter().flat_map(|of| &of.changelog_topics);
         self.readers.keys().chain(changelogs.map(|topic| &topic.name)).cloned().collect()
     }
 
     /// Whether `other` has the same epoch and the same subtopologies, in any order.
     pub(super) fn is_same(&self, other: &TopologyValue) -> bool {
-        fn by_id(value: &TopologyValue) -> BTreeMap<&Name, &Subtopology> {
+        fn by_id(value: &TopologyValue) -> SortedMap<&Name, &Subtopology> {
             value.subtopologies.iter().map(|of| (&of.id, of)).collect()
         }
         self.value.epoch == other.epoch && by_id(&self.value) == by_id(other)
@@ -123,7 +121,7 @@ fn check_subtopology(of: &Subtopology) -> Result<(), String> {
 }
 
 fn check_distinct<'a>(what: &str, mut names: impl Iterator<Item = &'a Name>) -> Result<(), String> {
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     names
         .find(|name| !seen.insert(*name))
         .map_or(Ok(()), |name| Err(format!("{what} {name} is listed twice.")))

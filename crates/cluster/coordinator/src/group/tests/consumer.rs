@@ -1,14 +1,12 @@
 //! The consumer protocol (KIP-848).
 
-use std::collections::BTreeSet;
-
-use chronik_types::ErrorCode;
+use chronik_types::{ErrorCode, SortedSet};
 use chronik_wire::messages::consumer_group_describe_response::DescribedGroup;
 use chronik_wire::messages::consumer_group_heartbeat_request::TopicPartitions;
 
 use super::*;
 
-type Partitions = BTreeMap<TopicId, BTreeSet<PartitionIndex>>;
+type Partitions = SortedMap<TopicId, SortedSet<PartitionIndex>>;
 
 /// A simulated consumer, with its own view of its epoch and partitions.
 #[derive(Clone, Debug, Default)]
@@ -84,7 +82,7 @@ impl Consumer {
     }
 
     pub(super) fn count(&self) -> usize {
-        self.owned.values().map(BTreeSet::len).sum()
+        self.owned.values().map(SortedSet::len).sum()
     }
 }
 

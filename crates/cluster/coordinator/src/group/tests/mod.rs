@@ -11,13 +11,12 @@ mod share;
 mod share_random;
 mod streams;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_config::GroupConfig;
-use chronik_types::Name;
 use chronik_types::{LeaderEpoch, Millis, Offset, PartitionIndex, TopicId};
+use chronik_types::{Name, SortedMap, SortedSet};
 use chronik_wire::messages::join_group_request::JoinGroupRequestProtocol;
 use chronik_wire::messages::leave_group_request::MemberIdentity;
 use chronik_wire::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
@@ -35,8 +34,8 @@ use crate::{EventContext, Log, TopicView, View};
 #[derive(Clone, Debug, Default)]
 pub(super) struct Cluster {
     pub(super) version: i64,
-    pub(super) topics: BTreeMap<Name, (TopicId, Vec<Vec<Name>>)>,
-    pub(super) configs: BTreeMap<(String, String), Name>,
+    pub(super) topics: SortedMap<Name, (TopicId, Vec<Vec<Name>>)>,
+    pub(super) configs: SortedMap<(String, String), Name>,
 }
 
 impl Cluster {
@@ -86,7 +85,7 @@ pub(super) struct World {
     pub(super) cluster: Cluster,
     pub(super) now: i64,
     pub(super) log: Vec<Encoded>,
-    pub(super) replies: BTreeMap<u64, GroupReply>,
+    pub(super) replies: SortedMap<u64, GroupReply>,
     /// Whether the log refuses appends.
     pub(super) refuses: bool,
     /// Callers that got no answer because the log refused the write.
@@ -100,14 +99,14 @@ impl World {
         let cluster = Cluster::default();
         let at = EventContext { now: Millis(1_000_000), clock: Millis(0), view: &cluster };
         let log = Log { epoch: LeaderEpoch(1), end: Offset(0), committed: Offset(0) };
-        let shard = GroupShard::new(Arc::clone(&options), Machine::default(), log, BTreeSet::new(), &at);
+        let shard = GroupShard::new(Arc::clone(&options), Machine::default(), log, SortedSet::new(), &at);
         World {
             shard,
             options,
             cluster,
             now: 0,
             log: Vec::new(),
-            replies: BTreeMap::new(),
+            replies: SortedMap::new(),
             refuses: false,
             refused: Vec::new(),
             asked: 0,
@@ -205,7 +204,7 @@ impl World {
         let end = Offset(self.log.len() as i64);
         let log = Log { epoch: self.shard.epoch(), end, committed: end };
         let options = Arc::clone(&self.options);
-        let shard = self.with(|_, at| GroupShard::new(options, machine, log, BTreeSet::new(), at));
+        let shard = self.with(|_, at| GroupShard::new(options, machine, log, SortedSet::new(), at));
         let tokens = std::mem::replace(&mut self.shard, shard).resign();
         self.settle();
         tokens

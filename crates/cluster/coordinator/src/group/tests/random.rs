@@ -3,9 +3,7 @@
 //! Invariants: a partition never has two owners, committed offsets are never lost, replaying the log gives the
 //! coordinator's state, and every member gets its share once the faults stop.
 
-use std::collections::BTreeSet;
-
-use chronik_types::ErrorCode;
+use chronik_types::{ErrorCode, SortedSet};
 use proptest::prelude::*;
 
 use super::consumer::{Consumer, converge, world};
@@ -111,7 +109,7 @@ fn act(world: &mut World, consumers: &mut [Consumer], step: &Step) {
 /// Asserts that no partition is assigned to, or pending revocation by, two members.
 fn check_owners(world: &World) {
     let Some(group) = world.shard.state().consumer("g") else { return };
-    let mut known = BTreeSet::new();
+    let mut known = SortedSet::new();
     for member in group.members.values() {
         assert!(member.epoch <= group.target_epoch && group.target_epoch <= group.epoch);
         for (topic, partitions) in member.assigned.iter().chain(&member.pending_revocation) {
@@ -194,7 +192,7 @@ fn turns() -> impl Strategy<Value = Vec<Action>> {
 struct Classics {
     members: Vec<Member>,
     /// The member that received each assignment in each generation.
-    parts: BTreeMap<(i32, Bytes), String>,
+    parts: SortedMap<(i32, Bytes), String>,
     committed: i64,
 }
 
@@ -329,7 +327,7 @@ proptest! {
     fn a_part_of_a_generation_has_one_owner(turns in turns()) {
         let mut world = World::new(GroupConfig::default());
         let mut classics =
-            Classics { members: vec![Member::default(); 4], parts: BTreeMap::new(), committed: 0 };
+            Classics { members: vec![Member::default(); 4], parts: SortedMap::new(), committed: 0 };
         for (fresh, turn) in turns.iter().enumerate() {
             classics.act(&mut world, turn, fresh as u128 + 1);
             classics.check(&mut world);

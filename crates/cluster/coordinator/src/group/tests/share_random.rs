@@ -4,9 +4,7 @@
 //! Invariants: an assigned partition has state; the group knows of all state; state epochs only rise; every request is
 //! answered; and every partition has a member once the faults stop.
 
-use std::collections::BTreeSet;
-
-use chronik_types::ErrorCode;
+use chronik_types::{ErrorCode, SortedSet};
 use proptest::prelude::*;
 
 use super::share::{beat, delete, delete_offsets, reset, world};
@@ -53,9 +51,9 @@ struct History {
     /// Each member's epoch and subscription.
     members: [(i32, usize); 3],
     /// The unanswered requests, with the member that sent each.
-    open: BTreeMap<u64, Option<usize>>,
+    open: SortedMap<u64, Option<usize>>,
     /// The share coordinator's state epochs.
-    states: BTreeMap<(TopicId, PartitionIndex), i32>,
+    states: SortedMap<(TopicId, PartitionIndex), i32>,
 }
 
 impl History {
@@ -124,7 +122,7 @@ impl History {
         self.check();
     }
 
-    fn assigned(&self) -> BTreeSet<(TopicId, PartitionIndex)> {
+    fn assigned(&self) -> SortedSet<(TopicId, PartitionIndex)> {
         let members = self.world.shard.state().share.values().flat_map(|group| group.members.values());
         let topics = members.flat_map(|member| &member.assigned);
         topics.flat_map(|(topic, of)| of.keys().map(|index| (*topic, *index))).collect()
@@ -146,7 +144,7 @@ proptest! {
 
     #[test]
     fn an_assigned_partition_has_state_and_no_state_is_left_behind(steps in steps()) {
-        let mut history = History { world: world(), members: [(0, 0); 3], open: BTreeMap::new(), states: BTreeMap::new() };
+        let mut history = History { world: world(), members: [(0, 0); 3], open: SortedMap::new(), states: SortedMap::new() };
         for step in &steps {
             history.act(step);
         }

@@ -5,9 +5,8 @@
 //! time and, if eligible leader replicas (ELR) are enabled, the cluster-wide `min.insync.replicas` that ELR depends on.
 //! A metadata transaction that a previous leader left open is aborted.
 
-use std::collections::BTreeMap;
-
 use chronik_config::{NoOverrides, TopicConfig};
+use chronik_types::SortedMap;
 
 use super::{Change, Context, Decision};
 use crate::cluster::ConfigResource;
@@ -38,7 +37,7 @@ impl Default for Activate {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InitialLevels {
     version: MetadataVersion,
-    others: BTreeMap<&'static str, i16>,
+    others: SortedMap<&'static str, i16>,
 }
 
 impl Default for InitialLevels {

@@ -3,8 +3,6 @@
 //! A topic becomes read-only, or writable again, in the same batch as its leader epochs rise. So within one leader
 //! epoch either the mirror appends or clients do.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use chronik_config::MirrorState::{
     self, Fencing, Forwarding, Mirroring, Moved, Paused, Recovering, Stopped, Stopping, Unfencing,
 };
@@ -13,7 +11,9 @@ use chronik_config::{
     Grant, GrantKind, MirrorConfig, MirroredTopic, RegistryConfig, Schedule, TopicChange, TransactionConfig,
 };
 use chronik_types::acl::ResourceType;
-use chronik_types::{ErrorCode, LeaderEpoch, Millis, PartitionEpoch, PartitionIndex, ProducerId, TopicId};
+use chronik_types::{
+    ErrorCode, LeaderEpoch, Millis, PartitionEpoch, PartitionIndex, ProducerId, SortedMap, SortedSet, TopicId,
+};
 
 use super::alter_configs::record;
 use super::assignment::Assigner;
@@ -117,7 +117,7 @@ fn each<'a, T>(
     mut decide_one: impl FnMut(T) -> Result<Vec<Change>, CommandError>,
 ) -> Decision<Change, Vec<Refusal>> {
     let mut decision = Decision::reply(Vec::new());
-    for (name, topic) in topics.collect::<BTreeMap<_, _>>() {
+    for (name, topic) in topics.collect::<SortedMap<_, _>>() {
         match decide_one(topic) {
             Ok(changes) => decision.changes.extend(changes),
             Err(CommandError { code, message }) => decision.reply.push(Refusal {
@@ -565,7 +565,7 @@ impl<'a> Planner<'a> {
             decision.changes.push(Change::new(RemoveAccessControlEntryRecord { id, ..Default::default() }));
         }
         let prefix = mirror::acl_id_prefix(&self.mirror.name);
-        for acl in created.iter().filter_map(mirror::parse_acl).collect::<BTreeSet<_>>() {
+        for acl in created.iter().filter_map(mirror::parse_acl).collect::<SortedSet<_>>() {
             let is_narrow = matches!(
                 acl.resource,
                 ResourceType::Topic | ResourceType::Group | ResourceType::TransactionalId

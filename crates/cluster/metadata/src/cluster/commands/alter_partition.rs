@@ -4,9 +4,9 @@
 //! current. A replica cannot be in the ISR if its broker is fenced, is shutting down, or has re-registered since the
 //! leader last heard from it.
 
-use std::collections::BTreeSet;
-
-use chronik_types::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, PartitionEpoch, PartitionIndex, TopicId};
+use chronik_types::{
+    BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, PartitionEpoch, PartitionIndex, SortedSet, TopicId,
+};
 
 use super::{Change, CommandError, Context, Decision, broker_in_epoch};
 use crate::cluster::leadership::{self, Target, TopicRules};
@@ -60,7 +60,7 @@ pub(super) fn decide(
         return Decision::reply(Err(refused));
     }
     let topic_rules = TopicRules::open(context);
-    let mut named: BTreeSet<(TopicId, PartitionIndex)> = BTreeSet::new();
+    let mut named: SortedSet<(TopicId, PartitionIndex)> = SortedSet::new();
     let mut changes: Vec<Change> = Vec::new();
     let mut states: Vec<PartitionState> = Vec::new();
     for proposal in &command.partitions {

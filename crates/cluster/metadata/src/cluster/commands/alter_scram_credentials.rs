@@ -3,9 +3,7 @@
 //! Users are handled independently, but each may appear only once: two credentials for one user need two requests. The
 //! log stores the keys derived from a password, never the password.
 
-use std::collections::BTreeMap;
-
-use chronik_types::ErrorCode;
+use chronik_types::{ErrorCode, SortedMap};
 
 use super::too_old;
 use super::{Change, CommandError, Context, Decision};
@@ -32,7 +30,7 @@ pub(super) fn decide(
     context: &Context<'_>,
     command: AlterScramCredentials,
 ) -> Decision<Change, ScramResults> {
-    let mut users: BTreeMap<Name, Result<Change, CommandError>> = BTreeMap::new();
+    let mut users: SortedMap<Name, Result<Change, CommandError>> = SortedMap::new();
     let deletions = command.deletions.into_iter().map(|(name, mechanism)| {
         let checked = check(context, &name, mechanism).and_then(|()| {
             if context.state.scram_credential(&name, mechanism).is_some() {

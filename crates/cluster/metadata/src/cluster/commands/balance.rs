@@ -4,11 +4,9 @@
 //! A reassignment swaps one replica for another, so it completes in the record with which the new replica joins the ISR.
 //! Neither that record nor a cancellation before it can make the ISR smaller.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use chronik_config::stored::RecalledTopics;
 use chronik_config::{BalanceConfig, BalanceMode, TopicConfig};
-use chronik_types::{NodeId, planted};
+use chronik_types::{NodeId, SortedMap, SortedSet, planted};
 
 use super::alter_partition_reassignments::reassign;
 use super::{Change, Context, Decision};
@@ -19,7 +17,7 @@ use crate::records::{Name, Record};
 
 /// Takes at most one step for each partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Balance(pub BTreeMap<PartitionKey, BalanceStep>);
+pub struct Balance(pub SortedMap<PartitionKey, BalanceStep>);
 
 /// A change of one partition, and the reason that its record gets.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,7 +75,7 @@ impl Swap {
     pub(super) fn loses_rack(self, state: &ClusterState, nodes: &[NodeId]) -> bool {
         let racks_without = |left_out: NodeId| {
             let others = nodes.iter().chain([&self.to]).filter(|id| **id != left_out);
-            others.filter_map(|id| state.broker(*id)?.rack.as_ref()).collect::<BTreeSet<_>>().len()
+            others.filter_map(|id| state.broker(*id)?.rack.as_ref()).collect::<SortedSet<_>>().len()
         };
         racks_without(self.from) < racks_without(self.to)
     }

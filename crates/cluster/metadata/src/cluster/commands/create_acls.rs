@@ -2,10 +2,8 @@
 //!
 //! Each entry succeeds or fails independently. An entry that already exists writes no record.
 
-use std::collections::BTreeSet;
-
 use chronik_types::acl::ResourceType;
-use chronik_types::{ErrorCode, Network};
+use chronik_types::{ErrorCode, Network, SortedSet};
 
 use super::too_old;
 use super::{Change, CommandError, Context, Decision};
@@ -27,7 +25,7 @@ pub(super) fn decide(
 ) -> Decision<Change, Vec<Result<(), CommandError>>> {
     let mut random = Random::new(command.seed);
     let mut changes = Vec::new();
-    let mut added = BTreeSet::new();
+    let mut added = SortedSet::new();
     let mut create = |acl: Acl| {
         check(&acl, context.state)?;
         let exists = context.state.acls_of(acl.resource, &acl.name).any(|known| **known == acl);

@@ -5,10 +5,8 @@
 //! '.' is replaced by '_', as it is in metric names. Topics of the same request are not checked against each other for
 //! this.
 
-use std::collections::BTreeMap;
-
 use chronik_config::{Resource, TopicChange, check_overrides, check_supported};
-use chronik_types::{ErrorCode, NodeId, PartitionIndex, TopicId};
+use chronik_types::{ErrorCode, NodeId, PartitionIndex, SortedMap, TopicId};
 
 use super::alter_configs::record;
 use super::assignment::{self, Assigner};
@@ -144,7 +142,7 @@ pub(super) fn records(
     context: &Context<'_>,
     name: &Name,
     id: TopicId,
-    overrides: &BTreeMap<String, String>,
+    overrides: &SortedMap<String, String>,
     partitions: impl Iterator<Item = crate::cluster::Partition>,
 ) -> Vec<Change> {
     let mut changes =
@@ -186,14 +184,14 @@ pub(super) fn check_configs(
     context: &Context<'_>,
     name: &str,
     configs: &[(Name, Option<Name>)],
-) -> Result<BTreeMap<String, String>, CommandError> {
+) -> Result<SortedMap<String, String>, CommandError> {
     let without_value: Vec<&str> =
         configs.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| &**key).collect();
     if !without_value.is_empty() {
         let message = format!("These settings have no value: {}", without_value.join(","));
         return Err(CommandError::new(ErrorCode::InvalidConfig, message));
     }
-    let mut overrides: BTreeMap<String, String> = configs
+    let mut overrides: SortedMap<String, String> = configs
         .iter()
         .filter_map(|(key, value)| Some((key.to_string(), value.as_ref()?.to_string())))
         .collect();
@@ -234,7 +232,7 @@ fn manual_assignment(
             "Either list the replicas, or give the number of partitions and replicas, but not both.";
         return Err(CommandError::new(ErrorCode::InvalidRequest, message));
     }
-    let mut by_index: BTreeMap<PartitionIndex, assignment::Replicas> = BTreeMap::new();
+    let mut by_index: SortedMap<PartitionIndex, assignment::Replicas> = SortedMap::new();
     let mut factor = None;
     for (index, replicas) in &topic.assignments {
         if by_index.contains_key(index) {

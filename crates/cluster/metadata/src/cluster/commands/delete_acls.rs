@@ -1,8 +1,6 @@
 //! DeleteAcls (31): removes every entry that matches one of the filters (`AclControlManager.deleteAcls`).
 
-use std::collections::BTreeSet;
-
-use chronik_types::ErrorCode;
+use chronik_types::{ErrorCode, SortedSet};
 
 use super::{Change, CommandError, Context, Decision};
 use crate::acl::{Acl, AclFilter};
@@ -24,7 +22,7 @@ const LISTED_BYTES_MAX: usize = 16 << 20;
 pub type DeletedAcls = Vec<Result<Vec<Acl>, CommandError>>;
 
 pub(super) fn decide(context: &Context<'_>, command: DeleteAcls) -> Decision<Change, DeletedAcls> {
-    let mut gone = BTreeSet::new();
+    let mut gone = SortedSet::new();
     let known: Vec<_> =
         context.state.acls().filter_map(|record| Some((record.id, Acl::from_record(record)?))).collect();
     let mut compared = 0;

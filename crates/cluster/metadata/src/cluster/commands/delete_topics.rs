@@ -3,9 +3,7 @@
 //! A topic that the request names twice, by name or by id, gets INVALID_REQUEST and is not deleted. Some internal
 //! topics cannot be deleted.
 
-use std::collections::BTreeMap;
-
-use chronik_types::{ErrorCode, TopicId};
+use chronik_types::{ErrorCode, SortedMap, TopicId};
 
 use super::named_twice;
 use super::{Change, CommandError, Context, Decision, guard_internal_topics, kept_topics};
@@ -40,7 +38,7 @@ pub struct DeletedTopic {
 pub(super) fn decide(context: &Context<'_>, command: DeleteTopics) -> Decision<Change, Vec<DeletedTopic>> {
     let mut results: Vec<DeletedTopic> = Vec::new();
     // The position in `results` of each topic to be deleted, to detect duplicates.
-    let mut found: BTreeMap<TopicId, usize> = BTreeMap::new();
+    let mut found: SortedMap<TopicId, usize> = SortedMap::new();
     for reference in command.topics {
         let unknown = |name, id, code| DeletedTopic { name, id, result: Err(CommandError::code(code)) };
         let topic = match &reference {

@@ -3,9 +3,7 @@
 //! If the request names partitions, each gets a result, even if it needs no election. If it asks for all partitions,
 //! only those that needed an election are listed.
 
-use std::collections::BTreeSet;
-
-use chronik_types::{ErrorCode, PartitionIndex};
+use chronik_types::{ErrorCode, PartitionIndex, SortedSet};
 
 use super::find_partition;
 use super::{Change, CommandError, Context, Decision};
@@ -48,7 +46,7 @@ fn named(
 ) -> Decision<Change, ElectionResults> {
     let topic_rules = TopicRules::open(context);
     let mut changes = Vec::new();
-    let mut decided = BTreeSet::new();
+    let mut decided = SortedSet::new();
     let mut results = ElectionResults::new();
     for (name, indexes) in partitions {
         let elected = indexes.into_iter().map(|index| {

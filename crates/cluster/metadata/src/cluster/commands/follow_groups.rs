@@ -1,10 +1,8 @@
 //! Gives groups the settings that they have at a mirror's source (docs/design/mirror-following.md).
 
-use std::collections::BTreeMap;
-
 use chronik_config::stored::{CopiedSettings, Stored};
 use chronik_config::{GrantKind, Lookup, MirrorConfig, Resource};
-use chronik_types::ErrorCode;
+use chronik_types::{ErrorCode, SortedMap};
 
 use super::alter_configs::{VALUE_MAX, accept, check_resource};
 use super::policy::Policy;
@@ -19,7 +17,7 @@ pub(super) fn decide(
     context: &Context<'_>,
     policy: &Policy<'_>,
     mirror: &MirrorConfig,
-    groups: &BTreeMap<String, BTreeMap<String, String>>,
+    groups: &SortedMap<String, SortedMap<String, String>>,
 ) -> Decision<Change, Vec<Refusal>> {
     let mut decision = Decision::reply(Vec::new());
     for (name, source) in groups {

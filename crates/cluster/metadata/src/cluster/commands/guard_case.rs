@@ -2,15 +2,13 @@
 //!
 //! The partitions of `orders` and `Orders` would share their folders there, and overwrite each other's records.
 
-use std::collections::BTreeMap;
-
-use chronik_types::{ErrorCode, Name};
+use chronik_types::{ErrorCode, Name, SortedMap};
 
 use super::{CommandError, Context, METADATA_TOPIC};
 use crate::cluster::InternalTopic;
 
 /// The names that are taken during one request, by their lower-case form. `None` if the file system tells them apart.
-pub(super) struct TakenNames(Option<BTreeMap<String, Name>>);
+pub(super) struct TakenNames(Option<SortedMap<String, Name>>);
 
 impl TakenNames {
     pub(super) fn new(context: &Context<'_>) -> TakenNames {

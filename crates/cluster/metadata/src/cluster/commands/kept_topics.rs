@@ -2,11 +2,9 @@
 //!
 //! A topic is kept by the batch that removes it, so no broker sees it gone without knowing that.
 
-use std::collections::BTreeMap;
-
 use chronik_config::stored::{self, PastCompaction, Stored};
 use chronik_config::{Grant, KeptTopic, UndeleteConfig};
-use chronik_types::{ErrorCode, TopicId};
+use chronik_types::{ErrorCode, SortedMap, TopicId};
 
 use super::alter_configs::{VALUE_MAX, record};
 use super::{
@@ -119,7 +117,7 @@ fn describe(context: &Context<'_>, topic: &Topic) -> Option<KeptTopic> {
     let overrides = context.state.config(&ConfigResource::topic(topic.name.clone())).into_iter().flatten();
     let is_setting =
         |key: &str| !stored::is_key(key) && !Grant::is_key(key) && !key.ends_with(".throttled.replicas");
-    let mut settings: BTreeMap<String, String> = overrides
+    let mut settings: SortedMap<String, String> = overrides
         .filter(|(key, _)| is_setting(key))
         .map(|(key, value)| (key.to_string(), value.to_string()))
         .collect();

@@ -3,9 +3,8 @@
 //! No mirror deletes records by a setting that the operator has not chosen for them: an original does not take the
 //! lower limits of its copy, and this cluster's default retention does not stand in for one that the source hides.
 
-use std::collections::BTreeMap;
-
 use chronik_config::{Lookup, MirrorConfig, MirroredTopic, Resource, Schedule};
+use chronik_types::SortedMap;
 
 use super::alter_mirror::refused;
 use super::policy::Policy;
@@ -21,7 +20,7 @@ const COMPRESSION_TYPE: &str = "compression.type";
 const RETENTION: [&str; 2] = ["retention.bytes", "retention.ms"];
 
 /// New values of a topic's keys; `None` removes one.
-pub(super) type Keys = BTreeMap<String, Option<String>>;
+pub(super) type Keys = SortedMap<String, Option<String>>;
 
 /// Removes `max.message.bytes` from the keys of a read-only topic, and returns it for [`MirroredTopic`].
 pub(super) fn take_limit(keys: &mut Keys) -> Result<Option<u32>, CommandError> {

@@ -50,9 +50,7 @@ mod unregister_controller;
 mod update_features;
 mod user_groups;
 
-use std::collections::BTreeSet;
-
-use chronik_types::{BrokerEpoch, ErrorCode, NodeId, PartitionIndex};
+use chronik_types::{BrokerEpoch, ErrorCode, NodeId, PartitionIndex, SortedSet};
 
 use super::{Broker, Context};
 use super::{KRAFT_VERSION, Located};
@@ -250,7 +248,7 @@ fn each_once<E, K: Ord + Clone, R>(
     mut decide_one: impl FnMut(&E, &mut Vec<Change>) -> Result<R, CommandError>,
 ) -> Decision<Change, Answers<K, R>> {
     let repeated = repeated(entries.iter().map(key_of));
-    let mut answered = BTreeSet::new();
+    let mut answered = SortedSet::new();
     let mut changes = Vec::new();
     let mut reply = Vec::new();
     for entry in entries {
@@ -275,12 +273,14 @@ fn named_twice() -> CommandError {
 }
 
 /// Returns the keys that occur more than once.
-fn repeated<K: Ord>(keys: impl IntoIterator<Item = K>) -> BTreeSet<K> {
-    let mut once = BTreeSet::new();
-    let mut repeated = BTreeSet::new();
+fn repeated<K: Ord>(keys: impl IntoIterator<Item = K>) -> SortedSet<K> {
+    let mut once = SortedSet::new();
+    let mut repeated = SortedSet::new();
     for key in keys {
-        if let Some(key) = once.replace(key) {
+        if once.contains(&key) {
             repeated.insert(key);
+        } else {
+            once.insert(key);
         }
     }
     repeated

@@ -3,10 +3,9 @@
 //! Internal topics are exempt, since no rule may keep the cluster from working.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 
 use chronik_config::{Footprint, Lookup, RegistryConfig, TopicChange, TopicPolicy, Totals};
-use chronik_types::{ErrorCode, Name};
+use chronik_types::{ErrorCode, Name, SortedMap};
 
 use super::{CommandError, Context};
 use crate::cluster::{ConfigResource, InternalTopic, Partition, configuration};
@@ -18,7 +17,7 @@ pub(super) struct Policy<'a> {
     principal: Option<Name>,
     totals: RefCell<Totals>,
     /// The topics that count towards a total and that the command has changed so far.
-    changed: RefCell<BTreeMap<Name, Footprint>>,
+    changed: RefCell<SortedMap<Name, Footprint>>,
 }
 
 /// A change of what a topic adds to the totals.

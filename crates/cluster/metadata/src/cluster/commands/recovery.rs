@@ -4,10 +4,8 @@
 //! ELR. Each broker claims the logs that the copy does not list before it asks to be unfenced, and once all brokers are
 //! unfenced, [`super::ElectMostComplete`] compares the logs.
 
-use std::collections::BTreeSet;
-
 use chronik_config::stored::{ProducerIdMin, QuorumRecovery};
-use chronik_types::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, PartitionEpoch, ProducerId};
+use chronik_types::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, PartitionEpoch, ProducerId, SortedSet};
 
 use super::stored_state::store;
 use super::{Change, CommandError, Context, Decision, InitialLevels, broker_in_epoch};
@@ -49,7 +47,7 @@ impl ClusterState {
     }
 
     /// Returns the brokers that the elections of a recovery wait for. Any of them may hold a log that the copy does not list.
-    pub fn missing_brokers(&self, recovery: &QuorumRecovery) -> BTreeSet<NodeId> {
+    pub fn missing_brokers(&self, recovery: &QuorumRecovery) -> SortedSet<NodeId> {
         let all = self.brokers().map(|broker| broker.id).chain(recovery.awaited.iter().copied());
         let is_here = |id: &NodeId| self.broker(*id).is_some_and(|it| it.is_active() && it.is_chronik());
         all.filter(|id| !is_here(id) && !recovery.excluded.contains(id)).collect()
@@ -101,9 +99,9 @@ fn reset(partition: &mut PartitionRecord, margin: i32) {
 pub enum AdvanceRecovery {
     /// A broker has logs of these partitions, although it is not among their replicas. It becomes one, as if a
     /// reassignment were removing it: it can be elected, and leaves once all listed replicas are in sync.
-    Claim { broker: NodeId, epoch: BrokerEpoch, partitions: BTreeSet<PartitionKey> },
+    Claim { broker: NodeId, epoch: BrokerEpoch, partitions: SortedSet<PartitionKey> },
     /// The elections no longer wait for these brokers.
-    Exclude(BTreeSet<NodeId>),
+    Exclude(SortedSet<NodeId>),
     /// The operator accepts the result.
     Confirm,
 }
@@ -150,7 +148,7 @@ fn changes(context: &Context<'_>, command: AdvanceRecovery) -> Result<Vec<Change
     Ok(vec![store(&ConfigResource::all_brokers(), Some(&recovery))])
 }
 
-fn claim(context: &Context<'_>, broker: NodeId, partitions: &BTreeSet<PartitionKey>) -> Vec<Change> {
+fn claim(context: &Context<'_>, broker: NodeId, partitions: &SortedSet<PartitionKey>) -> Vec<Change> {
     let topic_rules = TopicRules::open(context);
     let found = partitions.iter().filter_map(|key| context.state.find(*key));
     let unlisted = found.filter(|(.., it)| it.rare.awaits_recovery && !it.replicas.contains(&broker));

@@ -5,9 +5,7 @@
 //! the broker has caught up with the metadata. If the previous process did not shut down cleanly, its replicas may have
 //! lost data, so they leave the ISR and the ELR. Unless its disks show no loss, they also become unverified.
 
-use std::collections::BTreeSet;
-
-use chronik_types::{BrokerEpoch, ErrorCode, NodeId, uuid_to_text};
+use chronik_types::{BrokerEpoch, ErrorCode, NodeId, SortedSet, uuid_to_text};
 use uuid::Uuid;
 
 use super::next_step::{Outcome, with_partitions};
@@ -131,7 +129,7 @@ fn check_directories(context: &Context<'_>, command: &RegisterBroker) -> Result<
     if command.log_dirs.iter().any(|directory| *directory < RESERVED_DIRECTORIES) {
         return refused("A directory.id of the broker is a reserved value.".to_owned());
     }
-    let distinct: BTreeSet<_> = command.log_dirs.iter().collect();
+    let distinct: SortedSet<_> = command.log_dirs.iter().collect();
     if distinct.len() != command.log_dirs.len() {
         return refused("Two log directories of the broker have one directory.id.".to_owned());
     }

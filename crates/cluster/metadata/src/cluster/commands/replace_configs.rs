@@ -3,12 +3,10 @@
 //! Keys that a request leaves out are removed, as in Kafka. But tools send only the keys that they know of, so the
 //! request is refused if a removal would lose or expose data, or deliver records early. It is never half done.
 
-use std::collections::BTreeMap;
-
 use chronik_config::{
     Lookup, MirrorConfig, Resource, Schedule, Scope, TableMode, TopicConfig, Writer, find, stored,
 };
-use chronik_types::ErrorCode;
+use chronik_types::{ErrorCode, SortedMap};
 
 use super::alter_configs::{ConfigResults, accept, check_distinct, check_resource};
 use super::policy::Policy;
@@ -91,7 +89,7 @@ fn check_removal(
     before: &dyn Lookup,
     wanted: &[ConfigValue],
 ) -> Result<(), CommandError> {
-    let after: BTreeMap<&str, &str> =
+    let after: SortedMap<&str, &str> =
         wanted.iter().filter_map(|(key, value)| Some((&**key, value.as_deref()?))).collect();
     let name = &resource.name;
     let (scope, command) = match kind {

@@ -4,11 +4,9 @@
 //! other replicas truncate and catch up as after any election. The topic is read-only and has no retention until
 //! [`super::ForgetKeptTopics::Returned`].
 
-use std::collections::BTreeMap;
-
 use chronik_calls::undelete::{KeptReplica, Plan, Request};
 use chronik_config::{KeptTopic, Schedule, TableMode, TopicChange, TopicConfig};
-use chronik_types::{ErrorCode, LeaderEpoch, NodeId, PartitionIndex};
+use chronik_types::{ErrorCode, LeaderEpoch, NodeId, PartitionIndex, SortedMap};
 
 use super::assignment::Assigner;
 use super::guard_case::TakenNames;
@@ -86,7 +84,7 @@ fn undelete(context: &Context<'_>, command: Undelete) -> Result<(Vec<Change>, Pl
 }
 
 /// Returns the settings with which the topic returns, and a plan without partitions.
-fn without_services(context: &Context<'_>, kept: &KeptTopic) -> (BTreeMap<String, String>, Plan) {
+fn without_services(context: &Context<'_>, kept: &KeptTopic) -> (SortedMap<String, String>, Plan) {
     let layers = configuration::layers(context);
     let before = TopicConfig::resolve(&kept.settings, &layers);
     let mut settings = kept.settings.clone();
@@ -124,7 +122,7 @@ fn elect(
 ) -> Result<Vec<Partition>, CommandError> {
     let state = context.state;
     let is_active = |id: &NodeId| state.broker(*id).is_some_and(|broker| broker.is_active());
-    let mut by_partition = BTreeMap::<_, BTreeMap<_, _>>::new();
+    let mut by_partition = SortedMap::<_, SortedMap<_, _>>::new();
     for log in reported.into_iter().filter(|log| is_active(&log.broker)) {
         by_partition.entry(log.partition).or_default().insert(log.broker, log);
     }

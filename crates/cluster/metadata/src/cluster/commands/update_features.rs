@@ -4,9 +4,7 @@
 //! must be requested explicitly, and `metadata.version` can be downgraded only if no metadata would be lost.
 //! `kraft.version` belongs to the Raft layer and is never changed here.
 
-use std::collections::BTreeMap;
-
-use chronik_types::ErrorCode;
+use chronik_types::{ErrorCode, SortedMap};
 
 use super::activate::min_insync_replicas;
 use super::supported_levels;
@@ -55,7 +53,7 @@ pub(super) fn decide(
     command: UpdateFeatures,
 ) -> Decision<Change, Result<(), CommandError>> {
     let mut changes = Vec::new();
-    let mut levels: BTreeMap<Name, i16> =
+    let mut levels: SortedMap<Name, i16> =
         context.state.features().map(|(name, level)| (name.clone(), level)).collect();
     for update in &command.updates {
         levels.insert(update.name.clone(), update.level);
@@ -156,7 +154,7 @@ fn check_supported(
 }
 
 /// Checks the dependencies between feature levels (`FeatureVersion.dependencies`).
-fn check_dependencies(update: &FeatureUpdate, levels: &BTreeMap<Name, i16>) -> Result<(), String> {
+fn check_dependencies(update: &FeatureUpdate, levels: &SortedMap<Name, i16>) -> Result<(), String> {
     let metadata = MetadataVersion::from_level(levels.get(METADATA_VERSION).copied().unwrap_or(0));
     let elr = levels.get(ELIGIBLE_LEADER_REPLICAS_VERSION).copied().unwrap_or(0);
     let concerned = [METADATA_VERSION, ELIGIBLE_LEADER_REPLICAS_VERSION].contains(&&*update.name);

@@ -3,10 +3,8 @@
 //! Kafka stores such ACLs, but applies them to nobody. For a DENY that would allow too much, so none can be created
 //! while a node runs Kafka, and no broker can change to Kafka while one exists.
 
-use std::collections::BTreeSet;
-
 use chronik_config::stored::{GroupsClaim, Stored, UserGroups};
-use chronik_types::{ErrorCode, NodeId};
+use chronik_types::{ErrorCode, NodeId, SortedSet};
 
 use super::alter_configs::{VALUE_MAX, record};
 use super::{Change, CommandError, Context};
@@ -58,7 +56,7 @@ pub(super) fn alter(
                 groups.denied_only.append(&mut claim.names);
                 claim.issued = claim.issued.max(context.at.now);
             }
-            let denied: BTreeSet<_> =
+            let denied: SortedSet<_> =
                 context.state.acls_for_groups().filter_map(|acl| acl.denied_group()).collect();
             groups.denied_only.retain(|group| denied.contains(group.as_str()));
         }

@@ -3,9 +3,7 @@
 //!
 //! A log does not change while nobody leads, so a report holds until the leader epoch or the broker's epoch changes.
 
-use std::collections::BTreeMap;
-
-use chronik_types::{BrokerEpoch, LeaderEpoch, Millis, NodeId, Offset};
+use chronik_types::{BrokerEpoch, LeaderEpoch, Millis, NodeId, Offset, SortedMap};
 use smallvec::SmallVec;
 
 use crate::cluster::{Broker, ClusterState, Partition, PartitionKey};
@@ -50,8 +48,8 @@ pub struct LogReports {
     last_heard: Millis,
     /// For how long the controller has been listening. All other times are on this clock.
     now: Millis,
-    heard: BTreeMap<NodeId, Heard>,
-    rounds: BTreeMap<PartitionKey, Round>,
+    heard: SortedMap<NodeId, Heard>,
+    rounds: SortedMap<PartitionKey, Round>,
 }
 
 /// When a broker was heard, whether it is fenced or not.
@@ -88,8 +86,8 @@ impl LogReports {
             session_ms,
             last_heard: Millis(0),
             now: Millis(0),
-            heard: BTreeMap::new(),
-            rounds: BTreeMap::new(),
+            heard: SortedMap::new(),
+            rounds: SortedMap::new(),
         }
     }
 

@@ -118,8 +118,8 @@ impl fmt::Debug for PartitionSet {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
 
+    use chronik_types::SortedSet;
     use proptest::prelude::*;
     use uuid::Uuid;
 
@@ -134,7 +134,7 @@ mod tests {
             #[test]
             fn the_set_behaves_as_a_sorted_set(moves in prop::collection::vec((0..12, keys()), 0..200), first in keys()) {
     let mut set = PartitionSet::default();
-    let mut model = BTreeSet::new();
+    let mut model = SortedSet::new();
                 for (kind, key) in moves {
                     match kind {
                         0 => {

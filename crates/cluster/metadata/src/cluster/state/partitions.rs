@@ -167,9 +167,8 @@ impl fmt::Debug for Partitions {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
 
-    use chronik_types::NodeId;
+    use chronik_types::{NodeId, SortedMap};
     use proptest::prelude::*;
 
     use super::*;
@@ -185,7 +184,7 @@ mod tests {
             #[test]
             fn partitions_behave_as_a_sorted_map(indexes in prop::collection::vec(-70..200, 0..150), from in -80..210) {
     let mut partitions = Partitions::default();
-    let mut model = BTreeMap::new();
+    let mut model = SortedMap::new();
                 for (leader, index) in (0..).zip(indexes.into_iter().map(PartitionIndex)) {
     let older = partitions.clone();
     let older_model = model.get(&index).cloned();

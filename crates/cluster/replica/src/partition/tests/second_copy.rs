@@ -135,7 +135,7 @@ fn a_copy_does_not_fill_the_disk() {
 
 #[test]
 fn a_loss_of_power_leaves_the_old_log_or_the_whole_copy() {
-    let mut ends = std::collections::BTreeSet::new();
+    let mut ends = chronik_types::SortedSet::new();
     for operations in 0.. {
         let mut is_replaced = false;
         for seed in 0..8 {

@@ -3,8 +3,7 @@
 //! The model does not say which records a fetch gets, only which it may get. Writes fail before or after they took
 //! effect, and the leader is replaced at any moment. Groups may have pauses and be ordered by key.
 
-use std::collections::BTreeMap;
-
+use chronik_types::SortedMap;
 use proptest::prelude::*;
 
 use super::*;
@@ -62,14 +61,14 @@ struct Model {
     world: World,
     rules: Rules,
     /// The offsets that have a record for members.
-    records: BTreeMap<i64, Record>,
+    records: SortedMap<i64, Record>,
     writing: Option<StateChange>,
     stored_start: i64,
-    stored: BTreeMap<i64, (i16, DeliveryState, Millis)>,
+    stored: SortedMap<i64, (i16, DeliveryState, Millis)>,
     /// The earliest time for the next delivery of the records that came back.
-    retries: BTreeMap<i64, Duration>,
+    retries: SortedMap<i64, Duration>,
     /// The ends of the locks that former leaders gave, by offset.
-    lost_locks: BTreeMap<i64, Duration>,
+    lost_locks: SortedMap<i64, Duration>,
 }
 
 /// One key is hot, and every seventh record has none.

@@ -1,12 +1,10 @@
 //! Validates a JWT and extracts its principal (RFC 7515, RFC 7519; `BrokerJwtValidator`).
 
-use std::collections::BTreeSet;
-
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use chronik_config::BearerConfig;
 use chronik_config::stored::GroupsClaim;
-use chronik_types::Millis;
+use chronik_types::{Millis, SortedSet};
 use serde_json::Value;
 
 use super::KeySet;
@@ -158,7 +156,7 @@ pub fn principal(claims: &Value, config: &BearerConfig, now: Millis) -> Result<P
 
 /// Reads the claim with this name, or else at this path. Groups that cannot all be read fail the login, since one of
 /// them may have a DENY entry.
-fn groups(claims: &Value, name: &str) -> Result<BTreeSet<String>, InvalidToken> {
+fn groups(claims: &Value, name: &str) -> Result<SortedSet<String>, InvalidToken> {
     let listed = match claims
         .get(name)
         .unwrap_or_else(|| name.split('.').fold(claims, |outer, key| &outer[key]))
@@ -170,7 +168,7 @@ fn groups(claims: &Value, name: &str) -> Result<BTreeSet<String>, InvalidToken> 
         one => std::slice::from_ref(one),
     };
     let names = listed.iter().map(|group| group.as_str().map(str::to_owned).ok_or(InvalidToken::Groups));
-    let names = names.collect::<Result<BTreeSet<String>, _>>()?;
+    let names = names.collect::<Result<SortedSet<String>, _>>()?;
     if names.iter().map(|name| name.len() + 1).sum::<usize>() > GROUPS_BYTES_MAX {
         return Err(InvalidToken::TooManyGroups);
     }

@@ -1,9 +1,8 @@
 //! Reads keytabs (version 2) and ticket caches (versions 3 and 4), in the formats that MIT Kerberos documents.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
 
-use chronik_types::Millis;
+use chronik_types::{Millis, SortedSet};
 
 use super::crypto::{Etype, Key};
 use super::{Krb5Conf, Name, Ticket};
@@ -71,7 +70,7 @@ impl Keytab {
         keys.retain(|known| rank(known.key.etype()).is_some());
         keys.sort_by_key(|known| (Reverse(known.version), rank(known.key.etype())));
         if own().next().is_none() {
-            let names: BTreeSet<String> = self.0.iter().map(|(name, _)| name.to_string()).collect();
+            let names: SortedSet<String> = self.0.iter().map(|(name, _)| name.to_string()).collect();
             let names: Vec<String> = names.into_iter().take(5).collect();
             let others =
                 if names.is_empty() { "is empty".to_owned() } else { format!("has {}", names.join(", ")) };

@@ -4,12 +4,11 @@
 //! logins. Only valid tickets get this far. Half of the room is reserved for principals with few logins, so that one
 //! client in a loop does not lock out the others.
 
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 use std::sync::{Mutex, PoisonError};
 
 use aws_lc_rs::digest;
-use chronik_types::Millis;
+use chronik_types::sorted::Entry;
+use chronik_types::{Millis, SortedMap};
 
 use super::{Name, Refusal};
 
@@ -30,8 +29,8 @@ pub struct ReplayCache {
 #[derive(Default)]
 struct Seen {
     /// The client of each authenticator, by the authenticator's time.
-    clients: BTreeMap<(Millis, Digest), Digest>,
-    counts: BTreeMap<Digest, usize>,
+    clients: SortedMap<(Millis, Digest), Digest>,
+    counts: SortedMap<Digest, usize>,
 }
 
 impl Default for ReplayCache {

@@ -1,6 +1,5 @@
 //! The second half of a Produce request: the appends, and the waits before its response.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::Poll;
@@ -11,7 +10,7 @@ use chronik_broker_core::produce::Forwarder;
 use chronik_records::batch::Validated;
 use chronik_replica::partition::{AppendOptions, AppendOutcome, Partition, Refusal, Sent};
 use chronik_runtime::wait::{Wait, WaitOrDeadline};
-use chronik_types::{ErrorCode, Millis, Offset};
+use chronik_types::{ErrorCode, Millis, Offset, SortedMap, SortedSet};
 use chronik_wire::TopicKey;
 use chronik_wire::messages::ProduceResponse;
 use chronik_wire::messages::produce_response::{
@@ -79,7 +78,7 @@ fn append_now(context: &RequestContext, produce: Produce) -> Started {
         in_transaction: produce.transactional_id.is_some(),
         responses: Vec::with_capacity(produce.topics.len()),
         awaited: AllAwaited::default(),
-        forwarded: BTreeMap::new(),
+        forwarded: SortedMap::new(),
         topics: produce.topics.into_iter(),
         current: None,
     };
@@ -112,7 +111,7 @@ struct Appends {
     responses: Vec<TopicProduceResponse>,
     awaited: AllAwaited,
     /// By the position of the hook.
-    forwarded: BTreeMap<usize, Forwarded>,
+    forwarded: SortedMap<usize, Forwarded>,
     topics: std::vec::IntoIter<Checked>,
     /// The topic of the last response, and its partitions that are still to be appended to.
     current: Option<(TopicKey, smallvec::IntoIter<[CheckedPartition; 1]>)>,
@@ -418,7 +417,7 @@ fn with_leaders(context: &RequestContext, mut response: ProduceResponse) -> Repl
         return response.into();
     }
     let image = context.image();
-    let mut leaders = BTreeSet::new();
+    let mut leaders = SortedSet::new();
     for of in &mut response.responses {
         let Ok(topic) = find(&image.state, &TopicKey::of(version >= 13, &of.name, of.topic_id)) else {
             continue;

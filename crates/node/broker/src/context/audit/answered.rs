@@ -1,6 +1,5 @@
 //! Follows a change to its response, and audits each of its parts with that part's outcome.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::future::poll_fn;
 use std::task::Poll;
@@ -8,7 +7,7 @@ use std::task::Poll;
 use chronik_metadata::image::MetadataImage;
 use chronik_runtime::audit::{Act, Change, Outcome};
 use chronik_types::acl::Operation;
-use chronik_types::{ErrorCode, Name, PartitionIndex};
+use chronik_types::{ErrorCode, Name, PartitionIndex, SortedMap, SortedSet};
 use chronik_wire::Response;
 
 use super::asked::{Asked, Key, Part, Target, at, named, topic_name};
@@ -57,7 +56,7 @@ impl Watched {
         let parts = std::mem::take(&mut self.asked.parts);
         let response = if let Some(Reply::Response(response)) = reply { Some(response) } else { None };
         let codes = response.map(|response| Codes::of(&self.asked.image, response));
-        let mut changes: BTreeMap<(Target, Outcome), Vec<String>> = BTreeMap::new();
+        let mut changes: SortedMap<(Target, Outcome), Vec<String>> = SortedMap::new();
         for Part { target, is_permitted, key, values, partitions } in parts {
             // What the ACLs refuse has a line of its own. They may have changed since the request arrived.
             let outcome = |key: &Key| match codes.as_ref().map(|codes| codes.get(key)) {
@@ -75,7 +74,7 @@ impl Watched {
             {
                 changes.entry((target.clone(), outcome)).or_default().extend(values);
             }
-            let mut by_outcome: BTreeMap<Outcome, Vec<_>> = BTreeMap::new();
+            let mut by_outcome: SortedMap<Outcome, Vec<_>> = SortedMap::new();
             for (index, value) in partitions {
                 if let Some(outcome) = outcome(&(key.0.clone(), index.0)) {
                     by_outcome.entry(outcome).or_default().push((index, value));
@@ -156,9 +155,9 @@ fn results(response: &Response) -> Vec<String> {
 /// The error codes of a response.
 struct Codes {
     /// If an entry is repeated, its success counts.
-    by_key: BTreeMap<Key, ErrorCode>,
+    by_key: SortedMap<Key, ErrorCode>,
     /// The repeated entries that have both succeeded and failed.
-    mixed: BTreeSet<Key>,
+    mixed: SortedSet<Key>,
     /// The code of what has no entry: success if anything has succeeded, and otherwise the first error.
     other: ErrorCode,
 }
@@ -169,8 +168,8 @@ impl Codes {
     }
 
     fn of(image: &MetadataImage, response: &Response) -> Codes {
-        let mut by_key = BTreeMap::new();
-        let mut mixed = BTreeSet::new();
+        let mut by_key = SortedMap::new();
+        let mut mixed = SortedSet::new();
         let mut add = |key: Key, code: ErrorCode| {
             let known = by_key.entry(key.clone()).or_insert(code);
             if known.is_none() != code.is_none() {

@@ -9,7 +9,6 @@ mod asked;
 mod values;
 
 use std::any::Any;
-use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,8 +19,8 @@ use chronik_metadata::acl::CLUSTER_NAME;
 use chronik_runtime::audit::{Act, AuditEvent, AuditRecord, Change, FailedLogin, bounded};
 use chronik_runtime::owner::Party;
 use chronik_security::Principal;
-use chronik_types::Name;
 use chronik_types::acl::{Operation, ResourceType};
+use chronik_types::{Name, SortedSet};
 use chronik_wire::{ApiKey, Listener, Request};
 use parking_lot::Mutex;
 
@@ -52,7 +51,7 @@ type Reader = (Name, IpAddr, &'static str, Name);
 
 /// When the current interval began, and the readers that have their line in it.
 #[derive(Default)]
-pub(crate) struct AuditedReads(Mutex<(Duration, BTreeSet<Reader>)>);
+pub(crate) struct AuditedReads(Mutex<(Duration, SortedSet<Reader>)>);
 
 impl AuditedReads {
     fn is_first(&self, reader: Reader, now: Duration) -> bool {

@@ -1,9 +1,8 @@
 //! Settings and ACLs as the audit log shows them: whole, but without secrets.
 
-use std::collections::BTreeMap;
-
 use chronik_config::{AlterOp, MirrorConfig, Scope, find};
 use chronik_metadata::cluster::{ClusterState, ConfigResource, ResourceKind};
+use chronik_types::SortedMap;
 use chronik_types::acl::{Operation, PatternType, Permission, ResourceType};
 
 pub(super) const DEFAULT: &str = "(default)";
@@ -55,16 +54,20 @@ pub(super) fn of_operation(
     format!("{key}{sign}{}{}", shown(kind, key, value), before.unwrap_or_default())
 }
 
-fn of_settings(kind: ResourceKind, settings: &BTreeMap<String, String>) -> Vec<String> {
+fn of_settings(kind: ResourceKind, settings: &SortedMap<String, String>) -> Vec<String> {
     settings.iter().map(|(key, value)| format!("{key}={}", shown(kind, key, Some(value)))).collect()
 }
 
-pub(super) fn of_topic(settings: &BTreeMap<String, String>) -> Vec<String> {
+pub(super) fn of_topic(settings: &SortedMap<String, String>) -> Vec<String> {
     of_settings(ResourceKind::Topic, settings)
 }
 
 /// Returns the settings with which a mirror's source is tried. They always say where its login is sent.
-pub(super) fn of_mirror(state: &ClusterState, mirror: &str, given: &BTreeMap<String, String>) -> Vec<String> {
+pub(super) fn of_mirror(
+    state: &ClusterState,
+    mirror: &str,
+    given: &SortedMap<String, String>,
+) -> Vec<String> {
     let mut settings = given.clone();
     let stored = state.config(&ConfigResource::all_brokers());
     for key in ["bootstrap.servers", "client"].map(|setting| MirrorConfig::key(mirror, setting)) {

@@ -9,7 +9,6 @@ pub mod share_state;
 pub mod shares;
 pub mod transactions;
 
-use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -26,7 +25,7 @@ use chronik_runtime::env::{
     Blocking, Connecting, ConnectionError, Destination, Env, Hangup, OwnedTask, Post, PostError, Posting,
     Reading, Stage, Task, Urgency,
 };
-use chronik_types::Millis;
+use chronik_types::{Millis, SortedMap};
 use chronik_wire::Listener;
 use chronik_wire::client::{decode_response, encode_request};
 use chronik_wire::messages::RequestMessage;
@@ -60,7 +59,7 @@ pub struct TestEnv {
     /// The error that every POST ends with.
     pub post_error: Mutex<Option<PostError>>,
     /// Files outside the log directories, by URL, and `krb5.conf` by that name.
-    pub files: Mutex<std::collections::BTreeMap<&'static str, &'static [u8]>>,
+    pub files: Mutex<chronik_types::SortedMap<&'static str, &'static [u8]>>,
 }
 
 impl TestEnv {
@@ -245,7 +244,7 @@ pub fn start(options: NodeOptions) -> (Arc<Node>, Arc<TestEnv>) {
 
 /// Returns the options that [`node`] starts with.
 pub fn options(disk: &MemoryDisk, set: &[(&str, &str)]) -> NodeOptions {
-    let mut file: BTreeMap<String, String> = [
+    let mut file: SortedMap<String, String> = [
         ("process.roles", "broker,controller"),
         ("node.id", "1"),
         ("listeners", "PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093"),

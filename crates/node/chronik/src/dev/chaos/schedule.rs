@@ -7,8 +7,7 @@
 //! A stream deals its faults from a shuffled deck, so that each kind comes soon. The gaps between them grow, so that a
 //! long test ends, and the request after a fault is always spared, so that a retry succeeds.
 
-use std::collections::BTreeMap;
-
+use chronik_types::SortedMap;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
@@ -28,7 +27,7 @@ pub struct Schedule {
     seed: u32,
     /// Whether the cluster has one node, so that nothing can move.
     is_alone: bool,
-    streams: BTreeMap<Trigger, BTreeMap<String, Stream>>,
+    streams: SortedMap<Trigger, SortedMap<String, Stream>>,
 }
 
 struct Stream {
@@ -42,7 +41,7 @@ struct Stream {
 
 impl Schedule {
     pub fn new(seed: u32, nodes: u16) -> Schedule {
-        Schedule { seed, is_alone: nodes == 1, streams: BTreeMap::new() }
+        Schedule { seed, is_alone: nodes == 1, streams: SortedMap::new() }
     }
 
     /// Counts a request. If it meets a fault, returns its number within its stream, and the fault.
@@ -89,7 +88,8 @@ fn deck(trigger: Trigger) -> Vec<Kind> {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
+
+    use chronik_types::SortedSet;
 
     use super::*;
 
@@ -123,7 +123,7 @@ mod tests {
             let faults = faults(&mut Schedule::new(seed, nodes), "orders", |_| {});
             assert!(faults[0].0 <= FIRST_MAX);
             assert!(faults.windows(2).all(|pair| pair[1].0 > pair[0].0 + 1));
-            let kinds: BTreeSet<Kind> = faults.iter().map(|(_, kind)| *kind).collect();
+            let kinds: SortedSet<Kind> = faults.iter().map(|(_, kind)| *kind).collect();
             assert_eq!(kinds.len(), if nodes == 1 { 4 } else { 5 }, "{faults:?}");
         }
     }

@@ -3,12 +3,13 @@
 //! Every limit is for one party, so that one party's flood costs no other a line. Only when many parties have a backlog
 //! together does each get less.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::net::IpAddr;
 use std::time::Duration;
 
 use chronik_runtime::audit::{Act, AuditEvent, FailedLogin, bounded};
 use chronik_runtime::owner::Party;
+use chronik_types::SortedMap;
 
 use super::line;
 
@@ -61,15 +62,15 @@ impl Source {
 pub(super) struct Queue {
     lines: VecDeque<(Party, String)>,
     /// The unwritten bytes of each party, which include the line that is being written.
-    unwritten: BTreeMap<Party, usize>,
+    unwritten: SortedMap<Party, usize>,
     bytes: usize,
     /// The part of `bytes` that counts towards [`CROWDED_BYTES`].
     crowding: usize,
     second: u64,
     /// The events that were admitted in that second.
-    admitted: BTreeMap<Source, u32>,
+    admitted: SortedMap<Source, u32>,
     /// The drops that are not yet reported.
-    dropped: BTreeMap<Source, u64>,
+    dropped: SortedMap<Source, u64>,
     pub(super) is_closed: bool,
 }
 

@@ -5,11 +5,9 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use chronik_types::codec::{DecodeError, Reader, Schema};
-use chronik_types::{Name, PartitionIndex, TopicId};
+use chronik_types::{Name, PartitionIndex, SortedMap, TopicId};
 
 use crate::internal::encoded::{Encoded, encode_key};
 
@@ -155,12 +153,12 @@ impl Change {
 }
 
 impl TargetValue {
-    pub fn new(target: BTreeMap<TopicId, Vec<PartitionIndex>>) -> TargetValue {
+    pub fn new(target: SortedMap<TopicId, Vec<PartitionIndex>>) -> TargetValue {
         let topics = target.into_iter().map(|(topic_id, partitions)| TargetTopic { topic_id, partitions });
         TargetValue { topics: topics.collect() }
     }
 
-    pub fn partitions(&self) -> BTreeMap<TopicId, Vec<PartitionIndex>> {
+    pub fn partitions(&self) -> SortedMap<TopicId, Vec<PartitionIndex>> {
         self.topics.iter().map(|topic| (topic.topic_id, topic.partitions.clone())).collect()
     }
 }

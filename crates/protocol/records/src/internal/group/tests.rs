@@ -22,7 +22,7 @@ fn golden() -> impl Iterator<Item = (i16, i16, Bytes, Option<Bytes>)> {
 
 #[test]
 fn every_record_of_kafka_is_read_and_written_again_byte_for_byte() {
-    let mut kinds = std::collections::BTreeSet::new();
+    let mut kinds = chronik_types::SortedSet::new();
     for (kind, version, key, value) in golden() {
         let change = Change::decode(&key, value.as_ref()).unwrap().unwrap();
         assert_eq!(change.encode_as(version), Encoded { key, value }, "{kind} {version}: {change:?}");

@@ -3,9 +3,10 @@
 //! A voter is a node id *and* the directory its log lives in, so that a node that came back with an empty disk is
 //! not taken for the voter it was. With `kraft.version` 0 voters have no directory id and come from configuration.
 
-use std::{collections::BTreeMap, fmt, sync::Arc};
+use std::fmt;
+use std::sync::Arc;
 
-use chronik_types::{NodeId, uuid_to_text};
+use chronik_types::{NodeId, SortedMap, uuid_to_text};
 use uuid::Uuid;
 
 /// The identity of a log directory (`directory.id` in `meta.properties`). Nil: unknown.
@@ -131,7 +132,7 @@ pub struct Voter {
 
 /// The voters, ordered by node id; no two share an id.
 #[derive(Clone, PartialEq, Eq, Default)]
-pub struct VoterSet(BTreeMap<NodeId, Voter>);
+pub struct VoterSet(SortedMap<NodeId, Voter>);
 
 impl VoterSet {
     /// Creates a voter set. If two voters share an id, the later one wins.

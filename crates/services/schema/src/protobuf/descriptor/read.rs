@@ -3,9 +3,9 @@
 //! Map entry types stay nested messages, a group becomes a field of its message type, and an edition counts as
 //! proto2: that is the text which Confluent stores for a descriptor. Names are checked, so that the text parses.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use chronik_types::SortedSet;
 use indexmap::IndexMap;
 
 use super::{Fields, options, text};
@@ -38,8 +38,8 @@ pub(in crate::protobuf) fn read(bytes: &[u8]) -> Read<File> {
     Ok(file)
 }
 
-fn public_dependencies(file: &Fields<'_>) -> Read<BTreeSet<u64>> {
-    let mut indexes = BTreeSet::new();
+fn public_dependencies(file: &Fields<'_>) -> Read<SortedSet<u64>> {
+    let mut indexes = SortedSet::new();
     for raw in file.all(10) {
         let mut packed = Reader(raw.bytes());
         while !packed.is_empty() {

@@ -1,6 +1,6 @@
 //! The [`crate::Plan`] of a Protobuf message. It reads payloads that are valid.
 
-use std::collections::BTreeMap;
+use chronik_types::SortedMap;
 
 use super::decode::{self, Found, last, values};
 use super::scalar::unzigzag;
@@ -174,7 +174,7 @@ impl Codec {
     ) -> Result<(), Fault> {
         sink.open(node)?;
         let How::Scalar(scalar) = key.how else { unreachable!("only a scalar is planned as a key") };
-        let mut entries = BTreeMap::new();
+        let mut entries = SortedMap::new();
         for part in found {
             let parts = decode::read(entry, &[*part])?;
             let own = match scalar_value(scalar, last(values(entry, &parts, 1)))? {

@@ -1,6 +1,6 @@
 //! Compiles the tables of a schema's messages, and of the built-in ones that they use.
 
-use std::collections::BTreeMap;
+use chronik_types::SortedMap;
 
 use super::*;
 use crate::protobuf::syntax::{Field, Group, Label, Message, Syntax, Type};
@@ -10,7 +10,7 @@ impl Codec {
     pub(in crate::protobuf) fn compile(schema: &Schema) -> Codec {
         let types = schema.types();
         let mut compiler =
-            Compiler { types: &types, codec: Codec::default(), pending: Vec::new(), enums: BTreeMap::new() };
+            Compiler { types: &types, codec: Codec::default(), pending: Vec::new(), enums: SortedMap::new() };
         compiler.codec.top_level = compiler.ids(&schema.file.messages);
         compiler.finish();
         if compiler.codec.by_name.contains_key("google.protobuf.Any") {
@@ -29,7 +29,7 @@ struct Compiler<'a> {
     /// The messages that have an id and no table yet. A list, because chains of references have any length.
     pending: Vec<(MessageId, &'a Message, Syntax)>,
     /// The index in `Codec::enums`, by that in `Types::enums`.
-    enums: BTreeMap<usize, usize>,
+    enums: SortedMap<usize, usize>,
 }
 
 impl<'a> Compiler<'a> {

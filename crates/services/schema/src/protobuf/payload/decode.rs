@@ -34,7 +34,7 @@ struct Decoder<'a> {
 pub(super) fn read<'a>(message: &MessageType, parts: &[Found<'a>]) -> Result<Vec<Found<'a>>, Fault> {
     let mut found = Vec::new();
     // For each oneof, the field that is set, and where in `found` its values start.
-    let mut oneofs: BTreeMap<usize, (usize, usize)> = BTreeMap::new();
+    let mut oneofs: SortedMap<usize, (usize, usize)> = SortedMap::new();
     for (_, part) in parts {
         let mut reader = Reader(part.bytes());
         while let Some((number, raw)) = reader.field()? {

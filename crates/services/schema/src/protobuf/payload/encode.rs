@@ -3,7 +3,7 @@
 //! A member may have the field's declared name or its JSON name, and `null` leaves a field out. A member that
 //! is no field is an error, because it is most likely a typing mistake.
 
-use std::collections::BTreeSet;
+use chronik_types::SortedSet;
 
 use super::scalar::mismatch;
 use super::*;
@@ -107,8 +107,8 @@ impl Codec {
         members: &mut dyn Iterator<Item = (&String, &Json)>,
         depth: usize,
     ) -> Encoded {
-        let mut values = BTreeMap::new();
-        let mut oneofs = BTreeSet::new();
+        let mut values = SortedMap::new();
+        let mut oneofs = SortedSet::new();
         for (name, value) in members {
             let unknown = || Fault::new(format!("{} has no such field", message.name)).within(name);
             let position = message.position_by_name(name).ok_or_else(unknown)?;

@@ -11,9 +11,9 @@ mod scalar;
 mod time;
 mod validate;
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
+use chronik_types::SortedMap;
 use indexmap::IndexMap;
 
 use super::syntax::Scalar;
@@ -93,7 +93,7 @@ enum Cardinality {
 #[derive(Debug)]
 struct EnumType {
     name: Arc<str>,
-    names: BTreeMap<i32, String>,
+    names: SortedMap<i32, String>,
     numbers: IndexMap<String, i32>,
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Each kind of work gets a share of the cost by its weight, however many threads it has. An idle kind saves up nothing.
 
-use std::collections::BTreeMap;
+use chronik_types::SortedMap;
 
 use super::Work;
 
@@ -10,7 +10,7 @@ use super::Work;
 #[derive(Debug, Default)]
 pub(super) struct Turns<T> {
     /// By their virtual start times, and their kinds.
-    waiting: BTreeMap<(u64, usize), T>,
+    waiting: SortedMap<(u64, usize), T>,
     /// The virtual time at which each kind's last request ends.
     ends: [u64; Work::ALL.len()],
     now: u64,

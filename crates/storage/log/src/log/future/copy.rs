@@ -4,12 +4,11 @@
 //! retention, compaction or a truncation has changed, and then appends. Every write is synced before the next begins,
 //! so a crash can tear at most the last [`COPY_STEP_BYTES`].
 
-use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
 use std::path::Path;
 use std::sync::{Arc, Weak};
 
-use chronik_types::Offset;
+use chronik_types::{Offset, SortedMap};
 
 use super::{DELETED, FutureLog, MoveError, is_own, unless_missing};
 use crate::checkpoint::{UNLISTED, txn_checksums};
@@ -227,7 +226,7 @@ impl FutureLog {
         let ours = self.disk.list(&self.folder).context("list", &self.folder)?;
         let [theirs, mut ours] = [theirs.unwrap_or_default(), ours].map(|entries| {
             let others = entries.into_iter().filter(|entry| !entry.is_dir && self.is_other_file(&entry.name));
-            others.map(|entry| (entry.name, entry.len)).collect::<BTreeMap<_, _>>()
+            others.map(|entry| (entry.name, entry.len)).collect::<SortedMap<_, _>>()
         });
         let mut bytes = 0;
         let mut has_changed = false;

@@ -1,8 +1,6 @@
 //! A copy follows whatever happens to its log. Faults at every step of a move are in the broker's tests.
 
-use std::collections::BTreeMap;
-
-use chronik_types::{LeaderEpoch, Millis, Offset};
+use chronik_types::{LeaderEpoch, Millis, Offset, SortedMap};
 use proptest::prelude::*;
 
 use super::*;
@@ -88,7 +86,7 @@ impl Rig {
         }
     }
 
-    fn content(&self, folder: &Path) -> BTreeMap<String, Vec<u8>> {
+    fn content(&self, folder: &Path) -> SortedMap<String, Vec<u8>> {
         let names = self.disk.list(folder).unwrap().into_iter().map(|entry| entry.name);
         let names = names.filter(|name| !name.ends_with(DELETED) && name != UNLISTED);
         names.map(|name| (name.clone(), self.disk.content(&folder.join(name)).unwrap())).collect()

@@ -1,7 +1,6 @@
 //! The test harness: a compacted log on a simulated disk, the operations that a broker performs on it, and the
 //! reference model, which holds every appended record at its offset.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -14,7 +13,7 @@ use chronik_records::batch::{
     Records, decompress,
 };
 use chronik_types::{
-    BrokerEpoch, LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, TopicId, TopicPartition,
+    BrokerEpoch, LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, SortedMap, TopicId, TopicPartition,
 };
 
 /// An operation in a test script.
@@ -87,7 +86,7 @@ pub(crate) struct World {
     busy_appends: usize,
     clock: i64,
     /// The record at each offset, including those that compaction has removed.
-    written: BTreeMap<i64, Written>,
+    written: SortedMap<i64, Written>,
     /// All batches that were ever sent: a crash may bring back refused or truncated ones.
     history: Vec<(i64, Written)>,
     start: Offset,
@@ -121,7 +120,7 @@ impl World {
             options: Arc::new(options),
             busy_appends: if seed >> 63 == 0 { usize::MAX } else { 0 },
             clock: 1_000_000,
-            written: BTreeMap::new(),
+            written: SortedMap::new(),
             history: Vec::new(),
             start: Offset::ZERO,
             settled: Offset::ZERO,
@@ -497,7 +496,7 @@ impl World {
         self.check_records(&batches);
         self.check_reads(&batches);
         self.check_values(&batches);
-        let last = |producer: i64, written: &BTreeMap<i64, Written>| {
+        let last = |producer: i64, written: &SortedMap<i64, Written>| {
             let of = |written: &Written| {
                 written.producer.filter(|&(id, sequence)| id == producer && sequence >= 0)
             };
@@ -547,7 +546,7 @@ impl World {
         let found = last_values(&read_committed(batches, &aborted, stable));
         let expected = last_values(&self.committed(stable));
         // Records below the log start offset may still be returned if their batch extends past it, so ignore them.
-        let of_later = |values: &BTreeMap<Vec<u8>, (i64, Vec<u8>)>| {
+        let of_later = |values: &SortedMap<Vec<u8>, (i64, Vec<u8>)>| {
             values
                 .iter()
                 .filter(|(_, (at, _))| *at >= start.0)
@@ -564,7 +563,7 @@ impl World {
 
     /// Returns the committed records of the uncompacted log.
     fn committed(&self, stable: Offset) -> Shown {
-        let mut open: BTreeMap<i64, Shown> = BTreeMap::new();
+        let mut open: SortedMap<i64, Shown> = SortedMap::new();
         let mut shown = Shown::new();
         // Scan the whole log, since the marker of a transaction below `stable` may lie above it.
         for (&offset, written) in &self.written {
@@ -613,7 +612,7 @@ fn read_committed(batches: &[Vec<u8>], aborted: &[AbortedTxn], stable: Offset) -
     let mut ahead: Vec<&AbortedTxn> = aborted.iter().collect();
     ahead.sort_by_key(|txn| txn.first_offset);
     let mut ahead = ahead.into_iter().peekable();
-    let mut ongoing = std::collections::BTreeSet::new();
+    let mut ongoing = chronik_types::SortedSet::new();
     let mut shown = Shown::new();
     for bytes in batches.iter().filter(|bytes| header(bytes).base_offset() < stable) {
         let header = header(bytes);
@@ -634,8 +633,8 @@ fn read_committed(batches: &[Vec<u8>], aborted: &[AbortedTxn], stable: Offset) -
 }
 
 /// The last value of each key, where it has one, with its offset.
-fn last_values(shown: &Shown) -> BTreeMap<Vec<u8>, (i64, Vec<u8>)> {
-    let mut values = BTreeMap::new();
+fn last_values(shown: &Shown) -> SortedMap<Vec<u8>, (i64, Vec<u8>)> {
+    let mut values = SortedMap::new();
     for (offset, key, value) in shown {
         match value {
             Some(value) => drop(values.insert(key.clone(), (*offset, value.clone()))),

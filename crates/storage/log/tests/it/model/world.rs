@@ -1,6 +1,5 @@
 //! The test harness: a log on a simulated disk, the operations that a broker performs on it, and the reference model.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -13,7 +12,7 @@ use chronik_records::batch::{
     BatchBuilder, BatchIter, Codec, Compression, EndTxnMarker, Header, NewRecord, Origin, Validated, verify,
 };
 use chronik_types::{
-    BrokerEpoch, LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, TopicId, TopicPartition,
+    BrokerEpoch, LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, SortedMap, TopicId, TopicPartition,
 };
 
 /// An operation in a test script.
@@ -58,7 +57,7 @@ pub(crate) struct World {
     /// The batches that the log is expected to hold.
     batches: Vec<Vec<u8>>,
     /// Every batch whose append was ever attempted, by base offset.
-    history: BTreeMap<Offset, Vec<Vec<u8>>>,
+    history: SortedMap<Offset, Vec<Vec<u8>>>,
     durable: Offset,
     start: Offset,
     start_written: Offset,
@@ -98,7 +97,7 @@ impl World {
             epoch: LeaderEpoch(0),
             jobs: Vec::new(),
             batches: Vec::new(),
-            history: BTreeMap::new(),
+            history: SortedMap::new(),
             durable: Offset::ZERO,
             start: Offset::ZERO,
             start_written: Offset::ZERO,

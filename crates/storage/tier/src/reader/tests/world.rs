@@ -1,6 +1,5 @@
 //! Readers on one thread and in simulated time, with a store that takes its time.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::io::Cursor;
 use std::ops::Range;
@@ -16,7 +15,7 @@ use chronik_records::batch::{BatchBuilder, Compression, Entries, NewRecord};
 use chronik_runtime::env::{Blocking, Connecting, Destination, Env, OwnedTask, Task, Urgency};
 use chronik_runtime::store::{Object, Pending, Store, Upload};
 use chronik_runtime::tasks::Tasks;
-use chronik_types::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset, PartitionIndex, TopicId};
+use chronik_types::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset, PartitionIndex, SortedMap, TopicId};
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
@@ -32,7 +31,7 @@ pub(super) const MIB: usize = 1 << 20;
 #[derive(Default)]
 pub(super) struct Clock {
     now: Arc<AtomicU64>,
-    timers: Arc<Mutex<BTreeMap<u64, Vec<Waker>>>>,
+    timers: Arc<Mutex<SortedMap<u64, Vec<Waker>>>>,
     spawned: Mutex<Vec<Task>>,
 }
 

@@ -12,12 +12,11 @@ mod offsets;
 mod rest;
 mod streams;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use chronik_types::{ErrorCode, Name};
+use chronik_types::{ErrorCode, Name, SortedMap, SortedSet};
 use chronik_wire::messages::FindCoordinatorRequest;
 use uuid::Uuid;
 
@@ -79,9 +78,9 @@ struct Known {
     owners: Owners,
     commits: Commits,
     /// The latest incarnation of each static member that got an assignment.
-    lives: BTreeMap<String, u64>,
+    lives: SortedMap<String, u64>,
     /// Each seat's current generation and owned partitions.
-    seats: BTreeMap<u64, (i32, BTreeSet<i32>)>,
+    seats: SortedMap<u64, (i32, SortedSet<i32>)>,
     zombies: u64,
     members: u64,
     refused: u64,
@@ -124,7 +123,7 @@ impl Group {
         let known = self.lock();
         let mut owned: Vec<i32> = known.seats.values().flat_map(|(_, owned)| owned.iter().copied()).collect();
         owned.sort_unstable();
-        let generations: BTreeSet<i32> = known.seats.values().map(|(generation, _)| *generation).collect();
+        let generations: SortedSet<i32> = known.seats.values().map(|(generation, _)| *generation).collect();
         owned == (0..self.partitions).collect::<Vec<_>>() && generations.len() == 1 && known.zombies == 0
     }
 
@@ -193,9 +192,9 @@ struct Member {
     /// The generation or member epoch.
     generation: i32,
     /// The owned partitions, each with the next offset to commit.
-    owned: BTreeMap<i32, i64>,
+    owned: SortedMap<i32, i64>,
     /// The offsets acknowledged on the current coordinator connection.
-    acked_here: BTreeMap<i32, i64>,
+    acked_here: SortedMap<i32, i64>,
     /// The topic id, as given by the coordinator.
     topic_id: Uuid,
     /// The standby tasks, in a streams group.
@@ -214,8 +213,8 @@ impl Clients {
             life: 0,
             id: Name::default(),
             generation: -1,
-            owned: BTreeMap::new(),
-            acked_here: BTreeMap::new(),
+            owned: SortedMap::new(),
+            acked_here: SortedMap::new(),
             topic_id: Uuid::nil(),
             standby: Vec::new(),
         };
@@ -318,7 +317,7 @@ impl Member {
 
     /// Records this member's assignment in the group's shared state.
     fn record_assignment(&self) {
-        let has = (self.generation, self.owned.keys().copied().collect::<BTreeSet<i32>>());
+        let has = (self.generation, self.owned.keys().copied().collect::<SortedSet<i32>>());
         let mut known = self.group.lock();
         if known.seats.get(&self.seat) != Some(&has) {
             let group = &*self.group.name;

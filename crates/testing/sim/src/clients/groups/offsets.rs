@@ -1,8 +1,6 @@
 //! Offset commits and fetches, for members of all protocols.
 
-use std::collections::BTreeMap;
-
-use chronik_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex};
+use chronik_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, SortedMap};
 use chronik_wire::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use chronik_wire::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use chronik_wire::messages::{OffsetCommitRequest, OffsetFetchRequest};
@@ -22,9 +20,9 @@ impl Member {
         &self,
         session: &mut Session,
         partitions: &[i32],
-    ) -> Result<BTreeMap<i32, i64>, Interruption> {
+    ) -> Result<SortedMap<i32, i64>, Interruption> {
         let own = |partition| self.acked_here.get(&partition).copied().unwrap_or(-1);
-        let least: BTreeMap<i32, i64> = {
+        let least: SortedMap<i32, i64> = {
             let known = self.group.lock();
             let least = |&partition: &i32| {
                 (partition, known.commits.least(partition, self.term()).max(own(partition)))
@@ -43,7 +41,7 @@ impl Member {
         let response = session.call(OFFSET_FETCH, &request).await?;
         let Some(answer) = response.groups.first() else { return Err(Interruption::Lost) };
         self.check("OffsetFetch", answer.error_code)?;
-        let mut next = BTreeMap::new();
+        let mut next = SortedMap::new();
         for found in answer.topics.iter().flat_map(|topic| &topic.partitions) {
             self.check("OffsetFetch", found.error_code)?;
             let partition = found.partition_index.0;
@@ -103,7 +101,7 @@ impl Member {
 
     /// Records that a commit is about to be sent. Returns, per partition, the oldest term whose commit may still be
     /// accepted.
-    fn newest(&self) -> BTreeMap<i32, Term> {
+    fn newest(&self) -> SortedMap<i32, Term> {
         let owner = self.owner();
         let mut known = self.group.lock();
         self.owned.iter().for_each(|(&partition, &offset)| known.commits.asks(partition, offset));

@@ -1,7 +1,6 @@
 //! Checks that the coordinator describes a settled group as stable.
 
-use std::collections::BTreeSet;
-
+use chronik_types::SortedSet;
 use chronik_wire::messages::{
     ConsumerGroupDescribeRequest, DescribeGroupsRequest, StreamsGroupDescribeRequest,
 };
@@ -32,14 +31,14 @@ impl Clients {
 }
 
 /// Returns the member ids of a classic group, or `None` unless it is stable.
-async fn classic(group: &Group, session: &mut Session) -> Option<BTreeSet<String>> {
+async fn classic(group: &Group, session: &mut Session) -> Option<SortedSet<String>> {
     let request = DescribeGroupsRequest { groups: vec![group.id()], ..Default::default() };
     let response = session.call(5, &request).await.ok()?;
     let found = response.groups.first().filter(|found| &*found.group_state == "Stable")?;
     Some(found.members.iter().map(|member| member.member_id.to_string()).collect())
 }
 
-async fn consumer(group: &Group, session: &mut Session) -> Option<BTreeSet<String>> {
+async fn consumer(group: &Group, session: &mut Session) -> Option<SortedSet<String>> {
     let request = ConsumerGroupDescribeRequest { group_ids: vec![group.id()], ..Default::default() };
     let response = session.call(1, &request).await.ok()?;
     let found = response.groups.first().filter(|found| &*found.group_state == "Stable")?;
@@ -49,7 +48,7 @@ async fn consumer(group: &Group, session: &mut Session) -> Option<BTreeSet<Strin
         .then(|| found.members.iter().map(|member| member.member_id.to_string()).collect())
 }
 
-async fn streams(group: &Group, session: &mut Session) -> Option<BTreeSet<String>> {
+async fn streams(group: &Group, session: &mut Session) -> Option<SortedSet<String>> {
     let request = StreamsGroupDescribeRequest { group_ids: vec![group.id()], ..Default::default() };
     let response = session.call(1, &request).await.ok()?;
     let found = response.groups.first().filter(|found| &*found.group_state == "Stable")?;

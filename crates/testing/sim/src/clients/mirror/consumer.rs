@@ -1,11 +1,9 @@
 //! A consumer of committed records. Its commits name the cluster that they were made in.
 
-use std::collections::BTreeMap;
-
 use chronik_sim_operator::read::{EARLIEST, Fetched, LATEST, NOWHERE, Replica};
 use chronik_sim_operator::wire::{GROUP, check, only};
 use chronik_sim_operator::{Failure, Found, Wire};
-use chronik_types::{ErrorCode, Offset, PartitionIndex};
+use chronik_types::{ErrorCode, Offset, PartitionIndex, SortedMap};
 use chronik_wire::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use chronik_wire::messages::{OffsetCommitRequest, OffsetFetchRequest};
 
@@ -14,7 +12,7 @@ use crate::invariants::mirror::{Side, TOPIC};
 
 #[derive(Default)]
 pub(super) struct Consumer {
-    positions: Option<BTreeMap<PartitionIndex, Offset>>,
+    positions: Option<SortedMap<PartitionIndex, Offset>>,
 }
 
 impl Consumer {
@@ -90,7 +88,7 @@ pub async fn commit(
 pub async fn committed(
     wire: &mut Wire,
     group: &str,
-) -> Result<BTreeMap<PartitionIndex, (Offset, Side)>, Failure> {
+) -> Result<SortedMap<PartitionIndex, (Offset, Side)>, Failure> {
     let coordinator = wire.coordinator(GROUP, group.into()).await?;
     let request = OffsetFetchRequest { group_id: group.into(), topics: None, ..Default::default() };
     let response = wire.call(&coordinator, 7, request).await?;

@@ -1,13 +1,12 @@
 //! A producer that may be sent to another cluster at any time. A cycle writes one batch, or one transaction.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_records::batch::{BatchBuilder, Codec, Compression, NewRecord};
 use chronik_sim_operator::wire::{TRANSACTION, check, only};
 use chronik_sim_operator::{Failure, SERIAL, Wire};
-use chronik_types::{ErrorCode, Name, PartitionIndex, ProducerEpoch, ProducerId};
+use chronik_types::{ErrorCode, Name, PartitionIndex, ProducerEpoch, ProducerId, SortedMap};
 use chronik_wire::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use chronik_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use chronik_wire::messages::{
@@ -33,7 +32,7 @@ struct Session {
     epoch: ProducerEpoch,
     /// Whether it adds partitions to its transactions itself, as before KIP-890.
     adds_partitions: bool,
-    sequences: BTreeMap<usize, i32>,
+    sequences: SortedMap<usize, i32>,
     unanswered: Option<Unanswered>,
 }
 
@@ -147,7 +146,7 @@ impl Producer {
             id,
             epoch,
             adds_partitions: apps.world.chance(50),
-            sequences: BTreeMap::new(),
+            sequences: SortedMap::new(),
             unanswered: None,
         })
     }

@@ -1,6 +1,6 @@
 //! Counts the situations that the share scenario is meant to cause, so that a test can tell that they occur.
 
-use std::collections::BTreeSet;
+use chronik_types::SortedSet;
 
 use crate::cases::cases;
 use crate::invariants::share::{DeadLetter, Delivery, History, Log, Trail, Verdict};
@@ -48,7 +48,7 @@ impl Cases {
     fn count_record(&mut self, history: &History, trail: &Trail) {
         let deliveries = &trail.deliveries;
         let rules = history.rules;
-        let epochs: BTreeSet<i32> = deliveries.iter().map(|delivery| delivery.exchange.epochs.0).collect();
+        let epochs: SortedSet<i32> = deliveries.iter().map(|delivery| delivery.exchange.epochs.0).collect();
         let has_expired = |pair: &[Delivery]| {
             let again = pair[1].exchange.received;
             let is_open = history.sessions[pair[0].exchange.session] > again;

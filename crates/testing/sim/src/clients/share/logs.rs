@@ -1,10 +1,9 @@
 //! A plain producer for the share groups' topic, and an ordinary consumer that reads whole logs at the end.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronik_records::batch::{BatchBuilder, BatchIter, Compression, NewRecord};
-use chronik_types::{ErrorCode, Millis, Name, NodeId, Offset, PartitionIndex};
+use chronik_types::{ErrorCode, Millis, Name, NodeId, Offset, PartitionIndex, SortedMap};
 use chronik_wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use chronik_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use chronik_wire::messages::{FetchRequest, ListOffsetsRequest};
@@ -55,7 +54,7 @@ impl Clients {
 
     /// Reads a partition from its start, until it has no open transaction and nothing more.
     pub async fn read_log(&self, topic: &Name, partition: i32, is_compacted: bool) -> Log {
-        let mut all = BTreeMap::new();
+        let mut all = SortedMap::new();
         let mut start = 0;
         let mut leader = self.open_leader_of(topic, partition).await;
         let mut at = Offset::ZERO;

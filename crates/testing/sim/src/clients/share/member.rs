@@ -2,10 +2,9 @@
 //!
 //! It keeps a leader until that answers with an error, so it also talks to deposed ones.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use chronik_types::{ErrorCode, Name, NodeId, TopicId};
+use chronik_types::{ErrorCode, Name, NodeId, SortedMap, SortedSet, TopicId};
 use chronik_wire::messages::ShareGroupHeartbeatRequest;
 
 use super::session::{Identity, ShareSession};
@@ -29,14 +28,14 @@ struct Member {
     coordinator: Option<Session>,
     heartbeat_due: Duration,
     topic_id: TopicId,
-    assigned: BTreeSet<i32>,
-    leaders: BTreeMap<i32, NodeId>,
-    sessions: BTreeMap<NodeId, ShareSession>,
+    assigned: SortedSet<i32>,
+    leaders: SortedMap<i32, NodeId>,
+    sessions: SortedMap<NodeId, ShareSession>,
 }
 
 impl Clients {
     /// Runs one share consumer after another, until stopped.
-    pub async fn consume_shared(self, group: ShareGroup, nodes: BTreeMap<NodeId, NodeHandle>) {
+    pub async fn consume_shared(self, group: ShareGroup, nodes: SortedMap<NodeId, NodeHandle>) {
         group.lock().history.began = self.world.now();
         while !self.is_stopping() {
             self.does("consume from a share group");
@@ -63,14 +62,14 @@ impl Member {
             coordinator: None,
             heartbeat_due: Duration::ZERO,
             topic_id: TopicId::default(),
-            assigned: BTreeSet::new(),
-            leaders: BTreeMap::new(),
-            sessions: BTreeMap::new(),
+            assigned: SortedSet::new(),
+            leaders: SortedMap::new(),
+            sessions: SortedMap::new(),
         }
     }
 
     /// Consumes until the member crashes or leaves, or the clients stop.
-    async fn run(mut self, nodes: &BTreeMap<NodeId, NodeHandle>) {
+    async fn run(mut self, nodes: &SortedMap<NodeId, NodeHandle>) {
         let clients = self.identity.clients.clone();
         let group = self.identity.group.clone();
         let world = &clients.world;
@@ -159,12 +158,12 @@ impl Member {
     }
 
     /// Exchanges one request with a broker that leads one of the member's partitions, or that it has a session with.
-    async fn poll(&mut self, nodes: &BTreeMap<NodeId, NodeHandle>) {
+    async fn poll(&mut self, nodes: &SortedMap<NodeId, NodeHandle>) {
         let clients = &self.identity.clients;
-        let brokers: BTreeSet<NodeId> = self.leaders.values().chain(self.sessions.keys()).copied().collect();
+        let brokers: SortedSet<NodeId> = self.leaders.values().chain(self.sessions.keys()).copied().collect();
         let Some(broker) = clients.world.pick(&Vec::from_iter(brokers)) else { return };
         let wanted = self.leaders.iter().filter(|(_, leader)| **leader == broker);
-        let wanted: BTreeSet<i32> = wanted.map(|(partition, _)| *partition).collect();
+        let wanted: SortedSet<i32> = wanted.map(|(partition, _)| *partition).collect();
         let mut session = match self.sessions.remove(&broker) {
             Some(session) if wanted.is_empty() && clients.world.chance(50) => return session.close().await,
             Some(session) => session,

@@ -3,10 +3,9 @@
 //! Acknowledgements travel with a fetch or alone. Some offsets are poison: every member releases them, or never
 //! acknowledges them, so that their attempts run out.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use chronik_types::{ErrorCode, Name, Offset, PartitionIndex, TopicId};
+use chronik_types::{ErrorCode, Name, Offset, PartitionIndex, SortedMap, SortedSet, TopicId};
 use chronik_wire::messages::share_acknowledge_request::{AcknowledgePartition, AcknowledgeTopic};
 use chronik_wire::messages::share_fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 use chronik_wire::messages::share_fetch_response::PartitionData;
@@ -62,17 +61,17 @@ pub(super) struct ShareSession {
     /// The session's index in the history.
     number: usize,
     epoch: i32,
-    partitions: BTreeSet<i32>,
+    partitions: SortedSet<i32>,
     /// The offsets that are not acknowledged yet, each with its index in the offset's deliveries.
-    held: BTreeMap<Position, usize>,
+    held: SortedMap<Position, usize>,
 }
 
 /// A request that was sent.
 struct Pending {
     sent: Duration,
-    epochs: BTreeMap<i32, i32>,
+    epochs: SortedMap<i32, i32>,
     /// Its acknowledgements, each with the index of its delivery.
-    verdicts: BTreeMap<Position, (Verdict, usize)>,
+    verdicts: SortedMap<Position, (Verdict, usize)>,
 }
 
 /// A partition's acknowledgements: first offset, last offset and types of each batch.
@@ -86,14 +85,14 @@ impl ShareSession {
         topic_id: TopicId,
     ) -> ShareSession {
         let member = member.clone();
-        let partitions = BTreeSet::new();
-        let held = BTreeMap::new();
+        let partitions = SortedSet::new();
+        let held = SortedMap::new();
         ShareSession { member, connection, broker, topic_id, number: 0, epoch: OPENS, partitions, held }
     }
 
     /// Sends one request that fetches from `wanted`, acknowledges, or both. Returns the partitions whose leader must be
     /// found again.
-    pub(super) async fn exchange(&mut self, wanted: &BTreeSet<i32>) -> Result<Vec<i32>, Lost> {
+    pub(super) async fn exchange(&mut self, wanted: &SortedSet<i32>) -> Result<Vec<i32>, Lost> {
         if self.epoch == OPENS {
             let sessions = &mut self.member.group.lock().history.sessions;
             self.number = sessions.len();
@@ -120,7 +119,7 @@ impl ShareSession {
     fn decide(&mut self) -> Pending {
         let world = &self.member.clients.world;
         let sent = world.now();
-        let mut verdicts = BTreeMap::new();
+        let mut verdicts = SortedMap::new();
         let mut known = self.member.group.lock();
         let is_calm = known.is_calm;
         // Some clients give whole acquired ranges one type, gaps included.
@@ -182,7 +181,7 @@ impl ShareSession {
         Ok(())
     }
 
-    async fn fetch(&mut self, pending: Pending, wanted: &BTreeSet<i32>) -> Result<Vec<i32>, Lost> {
+    async fn fetch(&mut self, pending: Pending, wanted: &SortedSet<i32>) -> Result<Vec<i32>, Lost> {
         let world = self.member.clients.world.clone();
         let request = self.fetch_request(&pending, wanted);
         self.connection.send(self.member.version, &request)?;
@@ -226,7 +225,7 @@ impl ShareSession {
     }
 
     /// Builds an incremental fetch, and updates the session's partitions as the broker will.
-    fn fetch_request(&mut self, pending: &Pending, wanted: &BTreeSet<i32>) -> ShareFetchRequest {
+    fn fetch_request(&mut self, pending: &Pending, wanted: &SortedSet<i32>) -> ShareFetchRequest {
         let world = &self.member.clients.world;
         let topic_id = self.topic_id;
         let mut named = pending.batches();
@@ -286,7 +285,7 @@ impl ShareSession {
             }
             ErrorCode::ShareSessionNotFound | ErrorCode::InvalidShareSessionEpoch => {
                 self.member.group.note(&format!("session {}: {code}", self.number));
-                (self.epoch, self.partitions, self.held) = (OPENS, BTreeSet::new(), BTreeMap::new());
+                (self.epoch, self.partitions, self.held) = (OPENS, SortedSet::new(), SortedMap::new());
                 Ok(false)
             }
             code => {
@@ -297,7 +296,7 @@ impl ShareSession {
     }
 
     fn exchange_of(&self, pending: &Pending, partition: i32) -> Exchange {
-        let of = |epochs: &BTreeMap<i32, i32>| epochs.get(&partition).copied().unwrap_or(-1);
+        let of = |epochs: &SortedMap<i32, i32>| epochs.get(&partition).copied().unwrap_or(-1);
         let epochs = (of(&pending.epochs), of(&self.broker.leader_epochs(self.topic_id)));
         Exchange {
             session: self.number,
@@ -358,7 +357,7 @@ impl ShareSession {
         }
         let mut found = entries(&answer.records).unwrap_or_else(|error| {
             group.violated(&format!("session {} gets a damaged batch of {partition}: {error}", self.number));
-            BTreeMap::new()
+            SortedMap::new()
         });
         let mut records = 0;
         let mut next = 0;
@@ -397,8 +396,8 @@ impl Pending {
     }
 
     /// Returns each partition's acknowledgements. A batch has one type for all offsets, or one for each.
-    fn batches(&self) -> BTreeMap<i32, Batches> {
-        let mut all: BTreeMap<i32, Batches> = BTreeMap::new();
+    fn batches(&self) -> SortedMap<i32, Batches> {
+        let mut all: SortedMap<i32, Batches> = SortedMap::new();
         for (&(partition, offset), &(verdict, _)) in &self.verdicts {
             let batches = all.entry(partition).or_default();
             match batches.last_mut() {

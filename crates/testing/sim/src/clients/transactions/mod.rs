@@ -10,7 +10,7 @@ mod oracle;
 mod producer;
 mod read;
 
-use std::collections::BTreeMap;
+use chronik_types::SortedMap;
 
 use super::Clients;
 use super::records::Partition;
@@ -60,7 +60,7 @@ impl Producer {
     async fn fill(&mut self, id: Id, partitions: i32) -> Option<()> {
         let records = 1 + self.clients.world.below(5);
         self.oracle.note(|ledger| ledger.begin(id, records));
-        let mut batches: BTreeMap<Partition, Vec<Record>> = BTreeMap::new();
+        let mut batches: SortedMap<Partition, Vec<Record>> = SortedMap::new();
         for record in 0..records {
             batches.entry(self.any_of(partitions)).or_default().push((id, record));
         }

@@ -1,9 +1,7 @@
 //! A transactional producer's requests and error handling, in both protocols.
 
-use std::collections::BTreeMap;
-
 use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
-use chronik_types::{ErrorCode, Millis, Name, PartitionIndex, ProducerEpoch, ProducerId};
+use chronik_types::{ErrorCode, Millis, Name, PartitionIndex, ProducerEpoch, ProducerId, SortedMap};
 use chronik_wire::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use chronik_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use chronik_wire::messages::{
@@ -56,11 +54,11 @@ pub(super) struct Producer {
     pub(super) id: i64,
     pub(super) epoch: i16,
     /// The next sequence number in each partition.
-    pub(super) sequences: BTreeMap<Partition, i32>,
+    pub(super) sequences: SortedMap<Partition, i32>,
     /// The base offset of the last acknowledged batch.
     pub(super) last_offset: i64,
     coordinator: Option<Session>,
-    leaders: BTreeMap<Partition, Session>,
+    leaders: SortedMap<Partition, Session>,
 }
 
 impl Producer {
@@ -79,10 +77,10 @@ impl Producer {
             is_newer,
             id: -1,
             epoch: -1,
-            sequences: BTreeMap::new(),
+            sequences: SortedMap::new(),
             last_offset: -1,
             coordinator: None,
-            leaders: BTreeMap::new(),
+            leaders: SortedMap::new(),
         };
         while !clients.is_stopping() {
             if producer.take(Step::Init).await.is_some() {
@@ -99,7 +97,7 @@ impl Producer {
             oracle: self.oracle.clone(),
             sequences: self.sequences.clone(),
             coordinator: None,
-            leaders: BTreeMap::new(),
+            leaders: SortedMap::new(),
             ..*self
         }
     }

@@ -1,9 +1,7 @@
 //! `READ_COMMITTED` consumers, which filter out aborted records as Kafka's clients do.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use chronik_records::batch::{BatchIter, ControlType, Records};
-use chronik_types::{ErrorCode, Offset, PartitionIndex};
+use chronik_types::{ErrorCode, Offset, PartitionIndex, SortedMap, SortedSet};
 use chronik_wire::messages::FetchRequest;
 use chronik_wire::messages::fetch_request::{FetchPartition, FetchTopic};
 
@@ -48,7 +46,7 @@ impl Clients {
     /// Reads all partitions, once the cluster has settled and every transaction has ended, and checks the records
     /// against the responses that the producers got.
     pub async fn judge_transactions(self, oracle: Transactions, partitions: i32) {
-        let mut read_by_id: BTreeMap<Id, Vec<u64>> = BTreeMap::new();
+        let mut read_by_id: SortedMap<Id, Vec<u64>> = SortedMap::new();
         for partition in 0..partitions {
             for (id, record) in self.read_to_end(&oracle, partition).await {
                 read_by_id.entry(id).or_default().push(record);
@@ -117,7 +115,7 @@ pub(super) async fn read(
 fn committed(bytes: &[u8], aborted: &[(i64, i64)], at: i64) -> (Vec<Record>, i64) {
     let mut found = Vec::new();
     let mut next = at;
-    let mut aborting = BTreeSet::new();
+    let mut aborting = SortedSet::new();
     let mut aborted = aborted.iter().peekable();
     for batch in BatchIter::new(bytes) {
         let Ok(batch) = batch else { break };

@@ -1,12 +1,11 @@
 //! Every batch that was ever appended to the topic, in either cluster, each with the batch that preceded it. A lineage is
 //! a batch with all its ancestors. Lineages fork where a log was truncated, or where both clusters took writes.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronik_records::batch::{self, ControlType, Records};
 use chronik_sim_operator::read::{Found, records_of};
-use chronik_types::{LeaderEpoch, Offset, PartitionIndex, ProducerId, TopicId};
+use chronik_types::{LeaderEpoch, Offset, PartitionIndex, ProducerId, SortedMap, TopicId};
 
 use super::Side;
 
@@ -38,8 +37,8 @@ pub(super) struct Batch {
 #[derive(Default)]
 pub(super) struct Lineages {
     batches: Vec<Batch>,
-    by_end: BTreeMap<(Origin, Offset), Vec<BatchId>>,
-    by_serial: BTreeMap<usize, Vec<BatchId>>,
+    by_end: SortedMap<(Origin, Offset), Vec<BatchId>>,
+    by_serial: SortedMap<usize, Vec<BatchId>>,
 }
 
 impl Batch {

@@ -16,7 +16,6 @@ mod prefix;
 mod read_only;
 mod reads_are_exact;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -26,7 +25,7 @@ use chronik_metadata::cluster::Topic;
 use chronik_metadata::image::MetadataImage;
 use chronik_records::batch::BatchIter;
 use chronik_replica::view::ReplicaView;
-use chronik_types::{LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerId, TopicId};
+use chronik_types::{LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerId, SortedMap, SortedSet, TopicId};
 
 use self::lineage::{Batch, BatchId, Lineages, Origin};
 use super::Violation;
@@ -84,23 +83,23 @@ pub struct History {
     lineages: Lineages,
     /// Each cluster's newest image, and each node's.
     newest: [Option<Arc<MetadataImage>>; 2],
-    images: BTreeMap<NodeId, Arc<MetadataImage>>,
+    images: SortedMap<NodeId, Arc<MetadataImage>>,
     /// The topic that each is a copy of, or else its own id.
-    origins: BTreeMap<(Side, TopicId), TopicId>,
-    terms: BTreeMap<(Key, LeaderEpoch), Term>,
-    logs: BTreeMap<(NodeId, Key), Log>,
-    tips: BTreeMap<Key, Tip>,
+    origins: SortedMap<(Side, TopicId), TopicId>,
+    terms: SortedMap<(Key, LeaderEpoch), Term>,
+    logs: SortedMap<(NodeId, Key), Log>,
+    tips: SortedMap<Key, Tip>,
     /// The end of the filler before a copy's first batch. The log's start follows, unless the mirror ends first.
     /// A copy of such a copy inherits it, since compaction may have removed the filler.
-    filled: BTreeMap<Key, Offset>,
+    filled: SortedMap<Key, Offset>,
     /// The serial numbers of the records that a replica has ever had.
-    held: BTreeSet<(Key, usize)>,
+    held: SortedSet<(Key, usize)>,
     /// The offset of the first of those records.
-    first_held: BTreeMap<Key, Offset>,
+    first_held: SortedMap<Key, Offset>,
     /// The highest start that a log had while it took writes.
-    trimmed: BTreeMap<Origin, Offset>,
-    deleted: BTreeSet<(Side, TopicId)>,
-    producer_ids: BTreeMap<ProducerId, Side>,
+    trimmed: SortedMap<Origin, Offset>,
+    deleted: SortedSet<(Side, TopicId)>,
+    producer_ids: SortedMap<ProducerId, Side>,
     /// The side and the id of a topic that was cut over, and its id at its source, until either is mirrored or deleted.
     moved: Option<(Side, TopicId, TopicId)>,
     was_compacted: bool,

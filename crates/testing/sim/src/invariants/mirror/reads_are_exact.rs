@@ -2,10 +2,8 @@
 //! gets some of them, and ends with the same value for each key. The exception is a record that the source had compacted
 //! away before it was copied, if a failover has left its successor behind.
 
-use std::collections::BTreeMap;
-
 use chronik_sim_operator::Found;
-use chronik_types::{Offset, PartitionIndex};
+use chronik_types::{Offset, PartitionIndex, SortedMap};
 
 use super::{History, Side};
 use crate::invariants::Violation;
@@ -23,7 +21,7 @@ impl History {
         read: &[Found],
     ) -> Result<(), Violation> {
         let start = start.max(self.first(side, index));
-        let mut outcomes = BTreeMap::new();
+        let mut outcomes = SortedMap::new();
         let mut expected = Vec::new();
         for (_, batch) in self.lineages.back_from(self.tip(side, index).batch) {
             outcomes.extend(batch.commits.map(|commits| (batch.producer, commits)));

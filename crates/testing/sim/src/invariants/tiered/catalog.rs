@@ -1,12 +1,10 @@
 //! The remote segments according to the committed records of `__remote_log_metadata`. It shares only the decoding with
 //! the brokers' catalog, so that it does not share their mistakes.
 
-use std::collections::BTreeMap;
-
 use chronik_broker::Node;
 use chronik_replica::view::ReplicaView;
 use chronik_tier::{Record, RemoteSegment, SegmentState};
-use chronik_types::{Offset, PartitionIndex};
+use chronik_types::{Offset, PartitionIndex, SortedMap};
 
 use super::Key;
 use super::log::committed;
@@ -20,8 +18,8 @@ const OFFSET_LEN: usize = 21;
 #[derive(Default)]
 pub(super) struct Catalog {
     /// Every segment that was ever named, by its id as text.
-    pub(super) segments: BTreeMap<String, RemoteSegment>,
-    next: BTreeMap<PartitionIndex, Offset>,
+    pub(super) segments: SortedMap<String, RemoteSegment>,
+    next: SortedMap<PartitionIndex, Offset>,
 }
 
 impl Catalog {

@@ -1,12 +1,10 @@
 //! All that a partition has ever committed.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use chronik_broker::Node;
 use chronik_records::batch::{BatchIter, Header};
 use chronik_replica::view::ReplicaView;
-use chronik_types::{Millis, Offset, TopicPartition};
+use chronik_types::{Millis, Offset, SortedMap, TopicPartition};
 
 use super::Cleanup;
 use crate::invariants::share::entries;
@@ -16,8 +14,8 @@ pub(super) struct Log {
     pub(super) name: TopicPartition,
     pub(super) cleanup: Cleanup,
     /// The batches as they were first committed, by base offset.
-    pub(super) batches: BTreeMap<Offset, Bytes>,
-    pub(super) entries: BTreeMap<i64, Entry>,
+    pub(super) batches: SortedMap<Offset, Bytes>,
+    pub(super) entries: SortedMap<i64, Entry>,
     pub(super) end: Offset,
     /// The highest start of any replica so far. Records below it may be gone, even where a replica has not learnt that.
     pub(super) floor: Offset,
@@ -28,8 +26,8 @@ pub(super) struct Log {
 impl Log {
     pub(super) fn new(view: &ReplicaView, cleanup: Cleanup) -> Log {
         let name = view.name.clone();
-        let batches = BTreeMap::new();
-        let entries = BTreeMap::new();
+        let batches = SortedMap::new();
+        let entries = SortedMap::new();
         Log {
             name,
             cleanup,

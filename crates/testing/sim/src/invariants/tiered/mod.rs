@@ -15,7 +15,6 @@ mod reads_are_exact;
 mod start_is_allowed;
 mod uploads_are_valid;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -25,7 +24,7 @@ use chronik_metadata::cluster::ResourceKind;
 use chronik_metadata::image::MetadataImage;
 use chronik_replica::view::ReplicaView;
 use chronik_tier::{METADATA_TOPIC, SegmentId, SegmentState};
-use chronik_types::{NodeId, Offset, PartitionIndex, TopicId};
+use chronik_types::{NodeId, Offset, PartitionIndex, SortedMap, SortedSet, TopicId};
 
 use self::catalog::Catalog;
 use self::log::Log;
@@ -103,22 +102,22 @@ pub struct History(Arc<Mutex<Known>>);
 
 struct Known {
     store: SimStore,
-    cleanups: BTreeMap<&'static str, Cleanup>,
+    cleanups: SortedMap<&'static str, Cleanup>,
     /// The offset of each broker's clock.
-    skews_ms: BTreeMap<NodeId, Arc<AtomicI64>>,
+    skews_ms: SortedMap<NodeId, Arc<AtomicI64>>,
     /// The latest time that any broker's clock has shown.
     clock_ms: i64,
     /// The end of each running node's image.
-    image_ends: BTreeMap<NodeId, Offset>,
+    image_ends: SortedMap<NodeId, Offset>,
     newest: Option<Arc<MetadataImage>>,
     /// For each topic, the end of the last image in which its tiering was off.
-    off_until: BTreeMap<TopicId, Offset>,
-    logs: BTreeMap<Key, Log>,
-    replicas: BTreeMap<(Key, NodeId), Replica>,
+    off_until: SortedMap<TopicId, Offset>,
+    logs: SortedMap<Key, Log>,
+    replicas: SortedMap<(Key, NodeId), Replica>,
     catalog: Catalog,
     latest_upload: Option<(SegmentId, NodeId)>,
     /// The keys of the objects that others have put into the bucket.
-    foreign: BTreeSet<String>,
+    foreign: SortedSet<String>,
     cases: Cases,
     /// The first violation that a client found.
     violation: Option<Violation>,
@@ -128,22 +127,22 @@ impl History {
     /// The history of the topics with these names, on the brokers with these clocks.
     pub fn new(
         store: &SimStore,
-        cleanups: BTreeMap<&'static str, Cleanup>,
-        skews_ms: BTreeMap<NodeId, Arc<AtomicI64>>,
+        cleanups: SortedMap<&'static str, Cleanup>,
+        skews_ms: SortedMap<NodeId, Arc<AtomicI64>>,
     ) -> History {
         History(Arc::new(Mutex::new(Known {
             store: store.clone(),
             cleanups,
             skews_ms,
             clock_ms: 0,
-            image_ends: BTreeMap::new(),
+            image_ends: SortedMap::new(),
             newest: None,
-            off_until: BTreeMap::new(),
-            logs: BTreeMap::new(),
-            replicas: BTreeMap::new(),
+            off_until: SortedMap::new(),
+            logs: SortedMap::new(),
+            replicas: SortedMap::new(),
             catalog: Catalog::default(),
             latest_upload: None,
-            foreign: BTreeSet::new(),
+            foreign: SortedSet::new(),
             cases: Cases::default(),
             violation: None,
         })))
@@ -164,7 +163,7 @@ impl History {
     }
 
     /// The offsets and values that each partition of a topic has committed, without those of aborted transactions.
-    pub fn committed_values(&self, topic: &str) -> BTreeMap<PartitionIndex, Vec<(i64, Vec<u8>)>> {
+    pub fn committed_values(&self, topic: &str) -> SortedMap<PartitionIndex, Vec<(i64, Vec<u8>)>> {
         let values = |log: &Log| {
             let visible = log.visible(Offset::ZERO);
             visible
@@ -228,7 +227,7 @@ impl History {
             known.note_image(image);
         }
         known.check_store()?;
-        let mut changed = BTreeSet::new();
+        let mut changed = SortedSet::new();
         let mut present = Vec::new();
         for view in node.replicas() {
             let key = (view.topic_id, view.name.partition);
@@ -300,7 +299,7 @@ impl Known {
         &mut self,
         node: &Node,
         view: &ReplicaView,
-        changed: &mut BTreeSet<Key>,
+        changed: &mut SortedSet<Key>,
     ) -> Result<(), Violation> {
         for (before, segment) in self.catalog.follow(node, view) {
             let id = segment.id;

@@ -1,12 +1,11 @@
 //! Some time after the last fault, nothing is left to do: every closed segment is uploaded, every replica can serve its
 //! log from its own start, and the store holds no orphan of a broken-off upload, an expired segment or a deleted topic.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 
 use chronik_log::disk::Disk;
 use chronik_tier::SegmentState;
-use chronik_types::{NodeId, Offset};
+use chronik_types::{NodeId, Offset, SortedMap};
 
 use super::catalog::is_saved_state;
 use super::{History, Replica, covered};
@@ -19,7 +18,7 @@ impl History {
     ///
     /// # Errors
     /// The first thing that is left.
-    pub fn check_at_rest(&self, nodes: &BTreeMap<NodeId, SimNode>) -> Result<(), Violation> {
+    pub fn check_at_rest(&self, nodes: &SortedMap<NodeId, SimNode>) -> Result<(), Violation> {
         let known = self.lock();
         let left = |what: String| Err(Violation::new("nothing is left", what));
         for segment in known.catalog.segments.values() {
@@ -63,7 +62,7 @@ impl History {
 }
 
 /// The base offset of a replica's last segment.
-fn active_segment(nodes: &BTreeMap<NodeId, SimNode>, replica: &Replica) -> Offset {
+fn active_segment(nodes: &SortedMap<NodeId, SimNode>, replica: &Replica) -> Offset {
     let folder = Path::new(DATA).join(replica.view.name.to_string());
     let files = nodes[&replica.node].disk.list(&folder).unwrap_or_default();
     let bases = files.iter().filter_map(|file| file.name.strip_suffix(".log")?.parse().ok());

@@ -1,14 +1,12 @@
 //! While the store works, a replica that begins empty copies from its leader only what is not uploaded (KIP-1023).
 
-use std::collections::BTreeMap;
-
-use chronik_types::{NodeId, Offset};
+use chronik_types::{NodeId, Offset, SortedMap};
 
 use super::{History, Key};
 use crate::invariants::Violation;
 
 /// Where the remote part of each partition that uploads ended at some time.
-pub struct Uploaded(BTreeMap<Key, Offset>);
+pub struct Uploaded(SortedMap<Key, Offset>);
 
 impl Uploaded {
     /// Notes the present ends.

@@ -1,9 +1,8 @@
 //! A store that is slow, down or wrong delays no producer: while nothing else fails, every partition keeps committing.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use chronik_types::Offset;
+use chronik_types::{Offset, SortedMap};
 
 use super::{History, Key};
 use crate::invariants::Violation;
@@ -12,7 +11,7 @@ use crate::invariants::Violation;
 pub const GAP_MAX: Duration = Duration::from_secs(1);
 
 /// What each partition had committed at some time.
-pub struct Committed(BTreeMap<Key, Offset>);
+pub struct Committed(SortedMap<Key, Offset>);
 
 impl Committed {
     /// Notes the present ends.

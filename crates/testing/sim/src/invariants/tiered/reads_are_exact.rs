@@ -4,10 +4,8 @@
 //!
 //! A compacted topic may lack what compaction can remove, but whoever reads all of it ends with the right keys.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use chronik_records::batch::BatchIter;
-use chronik_types::{ErrorCode, Offset};
+use chronik_types::{ErrorCode, Offset, SortedMap, SortedSet};
 use chronik_wire::messages::fetch_response::PartitionData;
 
 use super::{Case, Cleanup, History, Known, Replica};
@@ -49,13 +47,13 @@ impl History {
         }
         let keys = |is_read: &dyn Fn(i64) -> bool| {
             let records = log.visible(log.floor).filter(|(offset, _)| is_read(*offset));
-            let last: BTreeMap<_, _> =
+            let last: SortedMap<_, _> =
                 records.map(|(at, it)| (&it.key, it.value.as_ref().map(|_| at))).collect();
-            last.into_values().flatten().collect::<BTreeSet<i64>>()
+            last.into_values().flatten().collect::<SortedSet<i64>>()
         };
         let found = keys(&|offset| delivered.binary_search(&offset).is_ok());
         let expected = keys(&|_| true);
-        if let Some(offset) = found.symmetric_difference(&expected).next() {
+        if let Some(offset) = found.difference(&expected).chain(expected.difference(&found)).min() {
             let what = format!("{replica}: the key at offset {offset} has another value");
             known.violated(Violation::new(INVARIANT, what));
         }
@@ -100,7 +98,7 @@ fn check(
     let mut aborted: Vec<_> = answer.aborted_transactions.iter().flatten().collect();
     aborted.sort_by_key(|transaction| transaction.first_offset);
     let mut aborted = aborted.into_iter().peekable();
-    let mut aborting = BTreeSet::new();
+    let mut aborting = SortedSet::new();
     let mut hidden = 0;
     for (&offset, entry) in &found {
         if log.entries.get(&offset) != Some(entry) {

@@ -11,11 +11,10 @@
 //! | `CLUSTER delay FROM TO MS` | delays what one node sends to another, for three times as long |
 //! | `offsets-follow` | waits until the copy has that group's offsets |
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use chronik_types::{NodeId, Offset, PartitionIndex};
+use chronik_types::{NodeId, Offset, PartitionIndex, SortedMap};
 
 use super::Operator;
 use super::settle::failed;
@@ -33,7 +32,7 @@ use crate::world::World;
 pub fn replay(world: &World, tally: &mut Tally, layouts: [&str; 2], script: &str) -> Result<Vec<String>> {
     let sites = Sites::new(world, layouts.map(Some))?;
     super::operate(&sites, tally, "-p 1".to_owned(), |operator| {
-        let mut producers = BTreeMap::new();
+        let mut producers = SortedMap::new();
         for line in script.lines().map(str::trim).filter(|line| !line.is_empty()) {
             operator.follow(line, &mut producers).with_context(|| line.to_owned())?;
             operator.state();
@@ -43,7 +42,7 @@ pub fn replay(world: &World, tally: &mut Tally, layouts: [&str; 2], script: &str
 }
 
 impl Operator {
-    fn follow(&mut self, line: &str, producers: &mut BTreeMap<usize, Producer>) -> Result<()> {
+    fn follow(&mut self, line: &str, producers: &mut SortedMap<usize, Producer>) -> Result<()> {
         let words: Vec<_> = line.split(' ').collect();
         let side = if words[0] == "copy" { self.copy } else { 1 - self.copy };
         let sites = self.sites.clone();

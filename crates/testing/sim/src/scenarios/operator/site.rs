@@ -1,6 +1,5 @@
 //! The simulated cluster, as the operator sees its machines.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
@@ -14,7 +13,7 @@ use chronik_config_loader::validate::validate;
 use chronik_log::disk::Disk;
 use chronik_runtime::store::Store;
 use chronik_sim_operator::{Balanced, LOG_DIRS, Layout, PASSWORD, Site, User};
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedMap, SortedSet};
 use futures_util::FutureExt;
 use uuid::Uuid;
 
@@ -61,7 +60,7 @@ pub(super) struct SimSite {
     tools: Arc<Tools>,
     store: SimStore,
     /// The offsets that clocks have had, at any site. That of the clients is 0.
-    skews_ms: Arc<Mutex<BTreeSet<i64>>>,
+    skews_ms: Arc<Mutex<SortedSet<i64>>>,
 }
 
 impl SimSite {
@@ -159,9 +158,9 @@ impl Site for SimSite {
         servers(&self.tools.cluster(), if user == User::Admin { BROKER_PORT } else { LOGIN_PORT })
     }
 
-    fn variables(&self) -> BTreeMap<String, String> {
+    fn variables(&self) -> SortedMap<String, String> {
         let common = [("$STORE", STORE), ("$LISTENER", "sasl_plaintext"), ("$PROTOCOLS", PROTOCOLS)];
-        let mut variables = BTreeMap::from(common.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        let mut variables = SortedMap::from(common.map(|(name, value)| (name.to_owned(), value.to_owned())));
         for (id, node) in &self.tools.cluster().nodes {
             variables
                 .extend((1..).zip(DIRS).map(|(number, dir)| (format!("$DIR{number}_{id}"), dir.to_owned())));
@@ -171,7 +170,7 @@ impl Site for SimSite {
         variables
     }
 
-    fn start(&mut self, id: NodeId, extra: &BTreeMap<String, String>) -> Result<(), String> {
+    fn start(&mut self, id: NodeId, extra: &SortedMap<String, String>) -> Result<(), String> {
         let cluster = &mut *self.tools.cluster();
         let node = cluster.nodes.get_mut(&id).ok_or("there is no such node")?;
         let mut file = cluster.plan.configuration(&node.plan);
@@ -298,9 +297,9 @@ impl Site for SimSite {
             .collect()
     }
 
-    fn file_names(&self) -> BTreeSet<String> {
+    fn file_names(&self) -> SortedSet<String> {
         let objects = self.store.objects.list("").now_or_never().and_then(Result::ok).unwrap_or_default();
-        let mut names: BTreeSet<String> =
+        let mut names: SortedSet<String> =
             objects.iter().flat_map(|object| object.key.split('/')).map(String::from).collect();
         for node in self.tools.cluster().nodes.values() {
             names.extend(paths(node).iter().filter_map(|path| Some(path.file_name()?.to_str()?.to_owned())));

@@ -1,6 +1,5 @@
 //! The cluster of the scale scenario, its steps, and the counting of what they cost.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -9,7 +8,7 @@ use anyhow::{Context, Result, bail};
 use chronik_broker::Node;
 use chronik_fakes::disk::Counts;
 use chronik_metadata::cluster::{ClusterState, Partition};
-use chronik_types::NodeId;
+use chronik_types::{NodeId, SortedMap};
 use uuid::Uuid;
 
 use super::requests::{Client, Key};
@@ -77,8 +76,8 @@ pub(super) struct Rig {
     count: u64,
     cost: Cost,
     /// The counters of each node's disk and of each run of a node, as far as they are in `cost`.
-    disks: BTreeMap<NodeId, Counts>,
-    locks: BTreeMap<Life, u64>,
+    disks: SortedMap<NodeId, Counts>,
+    locks: SortedMap<Life, u64>,
 }
 
 fn plan() -> Plan {
@@ -118,7 +117,7 @@ impl Rig {
             node.open_files_max = 1_000;
             node.busy_appends = chronik_log::JournalOptions::BUSY_APPENDS;
         }
-        Ok(Rig { cluster, count, cost: Cost::default(), disks: BTreeMap::new(), locks: BTreeMap::new() })
+        Ok(Rig { cluster, count, cost: Cost::default(), disks: SortedMap::new(), locks: SortedMap::new() })
     }
 
     /// Returns what `step` costs.

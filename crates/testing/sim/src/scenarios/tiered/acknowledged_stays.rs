@@ -4,7 +4,7 @@
 //! This also checks the producer state that a replica takes from a remote segment: without it, the replica would accept
 //! a batch twice when it leads.
 
-use std::collections::BTreeMap;
+use chronik_types::SortedMap;
 
 use crate::clients::records::{Oracle, RecordId};
 use crate::clients::transactions::{Transactions, record_of};
@@ -12,7 +12,7 @@ use crate::invariants::tiered::History;
 
 /// Checks a topic that was never deleted, once its transactions have ended. The oracles record any violation.
 pub(super) fn check(history: &History, topic: &str, records: Option<&Oracle>, transactions: &Transactions) {
-    let mut committed = BTreeMap::<_, Vec<u64>>::new();
+    let mut committed = SortedMap::<_, Vec<u64>>::new();
     for (partition, values) in history.committed_values(topic) {
         let mut plain = Vec::new();
         for (offset, value) in values {

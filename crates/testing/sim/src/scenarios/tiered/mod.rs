@@ -11,12 +11,12 @@ pub mod restore;
 mod setup;
 pub mod undelete;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use chronik_types::SortedMap;
 
 use self::setup::{DOOMED, LOCAL_BYTES, PREFIX, SWITCHED, Topic};
 use super::cluster::{SETTLE_MAX, is_fully_replicated};
@@ -47,7 +47,7 @@ struct Run {
     clients: Clients,
     topics: [Topic; 3],
     /// What the producers of each topic were told.
-    oracles: BTreeMap<&'static str, (Oracle, Transactions)>,
+    oracles: SortedMap<&'static str, (Oracle, Transactions)>,
     moves: Arc<AtomicU64>,
 }
 
@@ -59,7 +59,7 @@ pub fn run(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
     let mut cluster = Cluster::new(world, setup::plan(world))?;
     let store = SimStore::new(world);
     let topics = setup::topics(world.seed());
-    let mut skews_ms = BTreeMap::new();
+    let mut skews_ms = SortedMap::new();
     for node in cluster.nodes.values_mut().filter(|node| node.plan.is_broker) {
         node.machine.store = Some(store.clone());
         // The usual differences between clocks exceed the length of a run, and so any retention time.

@@ -3,7 +3,6 @@
 //! In every other run a broker of the new cluster dies meanwhile, and the restore is repeated until it succeeds. Then
 //! every record is read at its old offset, the group has its offset, and the topic takes new records.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -15,6 +14,7 @@ use chronik_admin::{Client, NewTopic, group};
 use chronik_config::TierConfig;
 use chronik_records::batch::{Compression, NewRecord};
 use chronik_tier::bucket::{self, Bucket, Workers};
+use chronik_types::SortedMap;
 
 use super::setup;
 use crate::clients::produce::TOPIC;
@@ -37,7 +37,7 @@ const SENDING: SenderOptions =
     SenderOptions { acks: -1, compression: Compression::None, batch_bytes_max: 500, timeout_ms: 10_000 };
 
 /// The offset of each record, by its value.
-type Records = BTreeMap<Vec<u8>, i64>;
+type Records = SortedMap<Vec<u8>, i64>;
 
 /// Runs the scenario.
 ///
@@ -85,7 +85,7 @@ fn fill_and_lose(tools: &Arc<Tools>) -> Result<Records> {
     };
     client.create_topic(&topic, false)?;
     write(&client, 150)?;
-    group::commit(&mut client, GROUP, &BTreeMap::from([((TOPIC.to_owned(), 0), COMMITTED)]))?;
+    group::commit(&mut client, GROUP, &SortedMap::from([((TOPIC.to_owned(), 0), COMMITTED)]))?;
     let written = read(&mut client)?;
     ensure!(written.len() == 150, "{} of 150 records were read", written.len());
     client.sleep(SAVING_TIME);
@@ -155,7 +155,7 @@ pub(super) fn write(client: &Client, count: i32) -> Result<()> {
 pub(super) fn read(client: &mut Client) -> Result<Records> {
     let topic = client.topic(TOPIC, false)?;
     let mut records = Records::new();
-    read_to_end(client, &topic, &mut BTreeMap::new(), |record| {
+    read_to_end(client, &topic, &mut SortedMap::new(), |record| {
         let earlier = records.insert(record.value.unwrap_or_default().to_vec(), record.offset.0);
         ensure!(earlier.is_none(), "the record at {} is also at {earlier:?}", record.offset);
         Ok(())

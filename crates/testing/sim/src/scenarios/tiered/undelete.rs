@@ -4,14 +4,13 @@
 //! the topic is kept, and one restarts during the undelete. Every record must be read at its old offset, also after a
 //! further loss of power, and none that was trimmed.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use chronik_admin::undelete::{self, Undelete};
 use chronik_admin::{Client, NewTopic};
-use chronik_types::Offset;
+use chronik_types::{Offset, SortedMap};
 
 use super::restore::{PARTITIONS, read, start, write};
 use super::setup;
@@ -63,7 +62,7 @@ fn round(world: &World, tools: &Arc<Tools>, trimmed: Offset) -> Result<u64> {
     client.sleep(PAUSE * 2);
     write(&client, 20)?;
     let topic = client.topic(TOPIC, false)?;
-    client.delete_records(&topic, &BTreeMap::from([(0, trimmed)]))?;
+    client.delete_records(&topic, &SortedMap::from([(0, trimmed)]))?;
     let written = read(&mut client)?;
     client.delete_topic(TOPIC)?;
     client.sleep(Duration::from_millis(world.below(20)));

@@ -15,9 +15,8 @@ mod standby;
 mod tests;
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 
-use chronik_types::Name;
+use chronik_types::{Name, SortedMap};
 
 use self::active::{Bin, distribute};
 
@@ -68,7 +67,7 @@ pub(super) struct Assigned {
 /// Returns the tasks of each member. `tasks` are ordered by subtopology, and a stateful one gets up to `standbys`
 /// standby tasks.
 pub(super) fn assign(tasks: &[Task], members: &[Thread], standbys: usize) -> Vec<Assigned> {
-    let mut by_name: BTreeMap<&Name, Vec<usize>> = BTreeMap::new();
+    let mut by_name: SortedMap<&Name, Vec<usize>> = SortedMap::new();
     for (index, member) in members.iter().enumerate() {
         by_name.entry(&member.process).or_default().push(index);
     }

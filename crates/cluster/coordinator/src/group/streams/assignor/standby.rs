@@ -5,9 +5,8 @@
 //! that cannot be improved therefore stays as it is.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_types::Name;
+use chronik_types::{Name, SortedMap, SortedSet};
 
 use super::active::Bin;
 use super::{Task, Tie};
@@ -22,7 +21,7 @@ struct Zone {
     /// The values, each as a number; `None` if the tag is missing.
     tags: Vec<Option<usize>>,
     /// The processes, by the cost of one more task.
-    by_cost: BTreeSet<(u64, usize)>,
+    by_cost: SortedSet<(u64, usize)>,
 }
 
 struct Processes {
@@ -81,8 +80,8 @@ pub(super) fn place(
 
 impl Processes {
     fn new(bins: Vec<Bin>, tags: &[&[Option<Name>]], replicas: usize) -> Processes {
-        let mut numbers: BTreeMap<&Name, usize> = BTreeMap::new();
-        let mut known = BTreeMap::new();
+        let mut numbers: SortedMap<&Name, usize> = SortedMap::new();
+        let mut known = SortedMap::new();
         let mut zones = Vec::new();
         let mut zone_of = Vec::new();
         for (process, values) in tags.iter().enumerate() {
@@ -91,7 +90,7 @@ impl Processes {
                     let next = numbers.len();
                     value.as_ref().map(|value| *numbers.entry(value).or_insert(next))
                 });
-                zones.push(Zone { tags: tags.collect(), by_cost: BTreeSet::new() });
+                zones.push(Zone { tags: tags.collect(), by_cost: SortedSet::new() });
                 zones.len() - 1
             });
             zones[zone].by_cost.insert((bins[process].cost(), process));

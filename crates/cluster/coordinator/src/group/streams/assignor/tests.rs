@@ -1,7 +1,6 @@
 //! Properties of the sticky task assignor, over random groups and random changes of their members.
 
-use std::collections::BTreeSet;
-
+use chronik_types::SortedSet;
 use proptest::prelude::*;
 
 use super::*;
@@ -50,17 +49,17 @@ fn range(counts: impl Iterator<Item = usize> + Clone) -> usize {
 }
 
 fn check(tasks: &[Task], members: &[Thread], standbys: usize, assigned: &[Assigned]) {
-    let processes: BTreeSet<&Name> = members.iter().map(|member| &member.process).collect();
-    let zones: BTreeSet<&Name> = members.iter().filter_map(|member| member.tags[0].as_ref()).collect();
+    let processes: SortedSet<&Name> = members.iter().map(|member| &member.process).collect();
+    let zones: SortedSet<&Name> = members.iter().filter_map(|member| member.tags[0].as_ref()).collect();
     for task in after(tasks, assigned) {
         assert_eq!(task.claims.iter().filter(|claim| claim.tie == Tie::Active).count(), 1);
         let wanted = if task.is_stateful { (standbys + 1).min(processes.len()) } else { 1 };
         assert_eq!(task.claims.len(), wanted);
         let holders = || task.claims.iter().map(|claim| &members[claim.by]);
-        assert_eq!(holders().map(|member| &member.process).collect::<BTreeSet<_>>().len(), wanted);
+        assert_eq!(holders().map(|member| &member.process).collect::<SortedSet<_>>().len(), wanted);
         let owner = task.claims.iter().find(|claim| claim.tie == Tie::Active).unwrap();
         let possible = (wanted - usize::from(members[owner.by].tags[0].is_none())).min(zones.len());
-        let spread: BTreeSet<&Name> = holders().filter_map(|member| member.tags[0].as_ref()).collect();
+        let spread: SortedSet<&Name> = holders().filter_map(|member| member.tags[0].as_ref()).collect();
         assert_eq!(spread.len(), possible, "the replicas are in as many zones as possible");
     }
     let stateful = |own: &Assigned| own.active.iter().filter(|task| tasks[**task].is_stateful).count();
@@ -105,7 +104,7 @@ let members = threads(&numbered(&processes));
         let before = assign(&tasks, &members[..count * size], standbys);
         let assigned = assign(&after(&tasks, &before), &members, standbys);
         check(&tasks, &members, standbys, &assigned);
-        let active = |process: &[Assigned]| process.iter().flat_map(|own| own.active.clone()).collect::<BTreeSet<_>>();
+        let active = |process: &[Assigned]| process.iter().flat_map(|own| own.active.clone()).collect::<SortedSet<_>>();
         for (before, now) in before.chunks(size).zip(assigned.chunks(size)) {
             prop_assert!(active(now).is_subset(&active(before)));
         }

@@ -15,7 +15,7 @@ use chronik_wire::messages::streams_group_heartbeat_request::{
 use super::*;
 
 /// Tasks by subtopology.
-type Tasks = BTreeMap<Name, Vec<PartitionIndex>>;
+type Tasks = SortedMap<Name, Vec<PartitionIndex>>;
 
 fn names(names: &[&str]) -> Vec<Name> {
     names.iter().map(|name| Name::from(*name)).collect()

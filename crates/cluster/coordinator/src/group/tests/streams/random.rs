@@ -4,8 +4,7 @@
 //! Invariants: no task is active in two threads, no process has two replicas of a task, replaying the log gives the
 //! coordinator's state, and all tasks are assigned evenly once the faults stop.
 
-use std::collections::BTreeSet;
-
+use chronik_types::SortedSet;
 use proptest::prelude::*;
 
 use super::*;
@@ -69,8 +68,8 @@ fn act(world: &mut World, threads: &mut [Thread], step: &Step) {
 /// Checks what the threads that are still members believe they run.
 fn check(world: &World, threads: &[Thread]) {
     let Some(group) = world.shard.state().streams.get("app") else { return };
-    let mut active = BTreeSet::new();
-    let mut replicas = BTreeSet::new();
+    let mut active = SortedSet::new();
+    let mut replicas = SortedSet::new();
     for thread in threads.iter().filter(|thread| group.members.contains_key(&*thread.id)) {
         assert!(each(&thread.active).all(|task| active.insert(task)), "active twice: {threads:#?}");
         let mut all = each(&thread.active).chain(each(&thread.standby));
