@@ -34,7 +34,7 @@ pub(crate) fn log_repair(partition: &TopicPartition, repairs: &Repairs) {
     if *is_lost {
         tracing::error!(
             %partition, path = %path.display(), position, from = %offset, %until, reason = what,
-            "records are lost: the log was damaged there, and no other replica has them. What was found in their place is kept \
+            "records are lost: the log was damaged there, and no replica that was in sync has shown them. What was found in their place is kept \
              next to the log (.damaged)"
         );
     } else {
@@ -66,14 +66,18 @@ pub(crate) fn watch(replicas: &Arc<Replicas>) {
 }
 
 impl Reconcile {
-    /// Closes a log that was found damaged at offset `at` and reports it as lost, unless it is the only replica.
+    /// Closes a log that was found damaged at offset `at` and reports it as lost, unless nobody can take its place.
     pub(crate) fn close_damaged(&mut self, id: TopicId, index: PartitionIndex, at: Offset) {
         let Some(image) = self.image.clone() else { return };
         let Some(topic) = image.state.topic(id) else { return };
-        let has_others = topic.partition(index).is_some_and(|partition| partition.replicas.len() > 1);
+        // Where the metadata has no directories, a leader cannot tell the controller, so it serves what it can.
+        let can_resign = image.state.metadata_version().has_directories();
+        let can_be_replaced = topic.partition(index).is_some_and(|partition| {
+            partition.replicas.len() > 1 && (can_resign || partition.leader != self.node)
+        });
         let Some(partition) = self.partitions.get(id, index) else { return };
         let Some(checkpoint) = partition.checkpoint() else { return };
-        if !has_others {
+        if !can_be_replaced {
             return self.unserved.insert(topic, index, Unserved::Unreadable(at.max(checkpoint.log_start)));
         }
         tracing::error!(
@@ -81,7 +85,7 @@ impl Reconcile {
             "the log is damaged here: leadership moves away, and the log is copied again from the other replicas"
         );
         let checkpoint = LogCheckpoint { recovery_point: checkpoint.recovery_point.min(at), ..checkpoint };
-        self.keep_closed(&partition, &checkpoint, OpenFailure::Damaged(at));
+        self.keep_closed(&partition, &checkpoint, OpenFailure::Damaged(checkpoint.log_start.next()));
     }
 
     /// Closes the log of a partition whose folder cannot be used. Another replica takes over, if there is one.
@@ -114,7 +118,7 @@ impl Reconcile {
             return;
         };
         let (end, is_candidate) = match unopened.why {
-            OpenFailure::Damaged(at) => (at.next().max(unopened.found.high_watermark), false),
+            OpenFailure::Damaged(end) => (end.max(unopened.found.high_watermark), false),
             OpenFailure::DamagedCandidate(end) => (end, true),
             _ => return,
         };

@@ -79,9 +79,10 @@ pub(crate) enum OpenFailure {
     Obstructed,
     /// The disk is full, or the process has no file descriptors or memory left. Opening is retried.
     NoRoom,
-    /// The log has lost durable records at this offset, and must be refetched from other replicas (`damage.rs`).
+    /// The log has lost durable records, and must be refetched from other replicas (`damage.rs`). A log that reaches this
+    /// offset can replace it.
     Damaged(Offset),
-    /// Likewise, but the partition has no leader, so the log stands for election. One that reaches this offset wins.
+    /// Likewise, but the partition has no leader, so the log stands for election.
     DamagedCandidate(Offset),
     /// The topic uses tiered storage, and the broker has no object store (`offline.rs`).
     Tiered,
@@ -171,7 +172,7 @@ fn finish_open(
         }
         Err(error @ LogError::Damaged { offset, .. }) => {
             tracing::error!(partition = %name, %error, "log is damaged: it is copied again from the other replicas");
-            Err(OpenFailure::Damaged(offset))
+            Err(OpenFailure::Damaged(offset.next()))
         }
         Err(error @ LogError::Corrupt { .. }) => {
             tracing::error!(partition = %name, %error, "log cannot be opened: its partition is offline");

@@ -28,7 +28,7 @@ pub enum Unserved {
     /// The log has lost records, and waits to be copied again. With an offset it stands for election, and gives way to a
     /// log that reaches that far.
     Damaged(Option<Offset>),
-    /// The only replica has a batch that cannot be read, at or after this offset.
+    /// A replica that no other can replace has a batch that cannot be read, at or after this offset.
     Unreadable(Offset),
     /// The topic uses tiered storage, and the broker has no object store.
     Tiered,

@@ -384,3 +384,44 @@ fn a_damaged_log_gives_way_to_a_member_that_reaches_beyond_the_damage() {
         assert_eq!(cluster.report(0, &[(3, 0, 60)]), leader, "3 may lack what came after it left the ISR");
     }
 }
+
+#[test]
+fn a_damaged_log_gives_way_to_a_verified_one_whatever_it_claims() {
+    let mut cluster = after_an_outage("2", true);
+    cluster.start_after(End::Crashed, &[1, 3]);
+    cluster.start_after(End::Killed, &[2]);
+    cluster.send(0, 1, LogReport { end: Some(log(-1, 900)), is_damaged: true, ..cluster.empty_report() });
+    assert_eq!(cluster.report(0, &[(2, 0, 100), (3, 0, 100)]), 2);
+}
+
+#[test]
+fn replicas_that_were_in_sync_under_other_settings_are_forgotten() {
+    let mut cluster = cluster(&[1, 2, 3], "1", false);
+    let record = PartitionChangeRecord {
+        topic_id: cluster.state().topic_id("t").unwrap(),
+        partition_id: PartitionIndex(0),
+        isr: Some(nodes(&[1])),
+        eligible_leader_replicas: Some(nodes(&[3])),
+        last_in_sync: nodes(&[1, 2, 3]),
+        ..Default::default()
+    };
+    chronik_metadata::machine::Machine::apply(cluster.leader.machine_mut(), &Change::versioned(record, 2));
+    let mut cluster = cluster.succeeded(STEP_PARTITIONS);
+    cluster.fence(1);
+    assert_eq!([1, 2, 3].map(|id| cluster.partition("t", 0).was_in_sync(NodeId(id))), [true, false, false]);
+}
+
+#[test]
+fn the_feature_stays_on_while_a_partition_has_eligible_replicas() {
+    let mut cluster = cluster(&[1, 2], "2", true);
+    let update = FeatureUpdate {
+        name: ELIGIBLE_LEADER_REPLICAS_VERSION.into(),
+        level: 0,
+        upgrade: FeatureUpgrade::SafeDowngrade,
+    };
+    let switch_off = UpdateFeatures { updates: vec![update], validate_only: false, controller: NodeId(1) };
+    assert_eq!(cluster.propose(0, &[1]), None);
+    assert!(format!("{:?}", cluster.ask(switch_off.clone())).contains("t-0 has fewer than"));
+    assert_eq!(cluster.propose(0, &[1, 2]), None);
+    cluster.ask(switch_off).unwrap();
+}

@@ -103,6 +103,20 @@ fn changes_to_enable_elr(context: &Context<'_>, update: &FeatureUpdate) -> Vec<C
     changes
 }
 
+/// Without the feature nothing keeps an ELR true, and a stale replica in it could be elected as a complete one.
+fn check_no_elr(context: &Context<'_>) -> Result<(), String> {
+    for topic in context.state.topics() {
+        if let Some((index, _)) = topic.partitions.iter().find(|(_, it)| !it.rare.elr.is_empty()) {
+            return Err(format!(
+                "{}-{index} has fewer than min.insync.replicas in sync, and relies on its eligible leader replicas; start \
+                 their brokers first",
+                topic.name
+            ));
+        }
+    }
+    Ok(())
+}
+
 /// Errors: the reason, as the end of a sentence.
 fn check(context: &Context<'_>, command: &UpdateFeatures, update: &FeatureUpdate) -> Result<(), String> {
     let FeatureUpdate { name, level, upgrade } = update;
@@ -110,6 +124,9 @@ fn check(context: &Context<'_>, command: &UpdateFeatures, update: &FeatureUpdate
         return Err("levels begin at 0".to_owned());
     }
     check_supported(context, command, update)?;
+    if &**name == ELIGIBLE_LEADER_REPLICAS_VERSION && *level == 0 {
+        check_no_elr(context)?;
+    }
     let current = context.state.feature_level(name);
     let is_lossy = || MetadataVersion(current).changed_since(MetadataVersion(*level));
     Err(match (&**name, upgrade) {

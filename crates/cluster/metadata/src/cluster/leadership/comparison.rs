@@ -125,7 +125,7 @@ impl<'a> Comparison<'a> {
             match member.answer {
                 Answer::Log(_) => {
                     members.logs += 1;
-                    if partition.is_complete(member.id) {
+                    if partition.is_complete(member.id) && !member.is_damaged() {
                         members.verified += 1;
                         members.stayed_open += usize::from(member.report.is_some_and(|it| it.was_in_isr));
                     }
@@ -201,7 +201,9 @@ impl<'a> Comparison<'a> {
         let is_choice_needed = members.verified == 0 && !self.has_quorum();
         let chosen = kafka_brokers()
             .find(|it| (partition.awaits(it.id) && is_choice_needed) || (it.is_member && members.logs == 0));
-        let logs = self.logs().filter(|(replica, end)| replica.is_member || self.admits_other(*end));
+        let logs = self.logs().filter(|(replica, end)| {
+            (replica.is_member || self.admits_other(*end)) && !(replica.is_damaged() && members.verified > 0)
+        });
         match (chosen, most_complete(logs)) {
             (None, Some((replica, end))) => Some((replica.id, end.epoch)),
             _ => chosen.or_else(|| kafka_brokers().next()).map(|it| (it.id, LeaderEpoch::NONE)),

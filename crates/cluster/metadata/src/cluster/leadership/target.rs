@@ -162,7 +162,7 @@ impl<'a> Target<'a> {
         let nothing = PartitionChangeRecord { partition_id: index, topic_id: topic, ..Default::default() };
         let can_commit = leader != NodeId::NONE && self.isr.len() >= rules.commit_size;
         if !can_commit && !is_unclean && self.replicas.len() > 1 && (is_news || record != nothing) {
-            self.record_last_in_sync(leader, &mut record);
+            self.record_last_in_sync(rules, leader, &mut record);
         }
         (record != nothing).then(|| Change::versioned(record, rules.version))
     }
@@ -265,11 +265,14 @@ impl<'a> Target<'a> {
     }
 
     /// Notes who has every committed record, in a state that cannot commit more.
-    fn record_last_in_sync(&self, leader: NodeId, record: &mut PartitionChangeRecord) {
+    fn record_last_in_sync(&self, rules: &Rules, leader: NodeId, record: &mut PartitionChangeRecord) {
         let before = self.partition;
+        // The lists may date from other settings. An ISR that could commit has left all others behind.
+        let could_commit = before.has_leader() && before.isr.len() >= rules.commit_size;
+        let was_in_sync =
+            |node: &NodeId| if could_commit { before.isr.contains(node) } else { before.was_in_sync(*node) };
         let is_listed = |node: &NodeId| self.isr.contains(node) || self.elr.contains(node);
-        let members =
-            self.replicas.iter().copied().filter(|node| is_listed(node) || before.was_in_sync(*node));
+        let members = self.replicas.iter().copied().filter(|node| is_listed(node) || was_in_sync(node));
         if !members.clone().all(|node| is_listed(&node)) && !planted!(ForgetLastInSync) {
             record.last_in_sync = members.clone().collect();
         }
