@@ -27,6 +27,10 @@ pub struct Options {
 pub const OPTIMIZED_TESTS: &str = "cargo test --config .cargo/optimized.toml --package chronik-sim \
     --package chronik-sim-operator --package chronik-fuzz --lib --test scripted --bin chronik-fuzz";
 
+/// Builds what the suites run.
+const BUILD: &str =
+    "cargo build --quiet --package chronik --package chronik-schema --bin chronik --example avro_answers";
+
 /// The steps before the first suite run first. Those after the last one run beside the suites.
 fn ci_steps() -> Vec<Step> {
     vec![
@@ -80,8 +84,7 @@ fn run_steps(repo: &Repo, mut steps: Vec<Step>, costs: &mut Costs) -> Result<()>
         return Ok(());
     }
     // A suite must not call cargo, whose lock the other steps hold for minutes.
-    Step::new("build", "cargo build --quiet --package chronik --package chronik-schema --bins --examples")
-        .run(repo.root())?;
+    run_in_turn(&[Step::new("build", BUILD)], run, &has_failed, costs)?;
     let built = repo.target_dir()?.join("debug");
     for (variable, path) in [
         ("CHRONIK_BIN", built.join("chronik")),
@@ -113,7 +116,11 @@ fn run_in_turn(
     costs: &mut Costs,
 ) -> Result<()> {
     for step in steps.iter().take_while(|_| !has_failed.load(Ordering::Relaxed)) {
-        costs.push((step.name, run(step).inspect_err(|_| has_failed.store(true, Ordering::Relaxed))?));
+        let start = Instant::now();
+        let result = run(step);
+        let failed = Cost { wall: start.elapsed(), cpu: Duration::ZERO };
+        costs.push((step.name, *result.as_ref().unwrap_or(&failed)));
+        result.inspect_err(|_| has_failed.store(true, Ordering::Relaxed))?;
     }
     Ok(())
 }
