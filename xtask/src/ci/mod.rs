@@ -99,7 +99,9 @@ fn run_steps(repo: &Repo, mut steps: Vec<Step>, costs: &mut Costs) -> Result<()>
     let results = std::thread::scope(|scope| {
         let run_aside = |step: &Step| step.run_aside(repo.root());
         let thread = scope.spawn({
-            let (aside, has_failed, costs) = (&aside, &has_failed, &mut costs_aside);
+            let aside = &aside;
+            let has_failed = &has_failed;
+            let costs = &mut costs_aside;
             move || run_in_turn(aside, run_aside, has_failed, costs)
         });
         [run_in_turn(&suites, run, &has_failed, costs), thread.join().expect("running steps does not panic")]

@@ -44,7 +44,8 @@ struct Row {
 /// Prints the table and keeps it. `wall` is the time of the whole run, in which steps overlap.
 pub fn report(target_dir: &Path, costs: &[(&'static str, Cost)], wall: Duration) -> Result<()> {
     let mut rows = step_rows(costs);
-    let (used, budget) = (rows.iter().map(|row| row.used).sum(), rows.iter().map(|row| row.budget).sum());
+    let used = rows.iter().map(|row| row.used).sum();
+    let budget = rows.iter().map(|row| row.budget).sum();
     rows.push(Row { name: "all", wall: Some(wall), used, budget, unit: "CPU s" });
     if let Ok(binary) = fs::metadata(target_dir.join("debug/chronik")) {
         let used = binary.len() / 1_000_000;

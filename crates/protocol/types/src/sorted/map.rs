@@ -1,5 +1,9 @@
-//! The ordered map. Its methods do what those of [`std::collections::BTreeMap`] do, except that a range whose start is
-//! beyond its end is empty and does not panic.
+//! The ordered map. Its methods do what those of [`std::collections::BTreeMap`] do, with these exceptions:
+//!
+//! - A range whose start is beyond its end is empty, and does not panic.
+//! - `extract_if` removes all chosen entries at once, whether or not its result is used.
+//! - Of keys that are equal, `collect` keeps the first, with the last value.
+//! - `min` and `max` of an iterator visit all entries. `next` and `next_back` do not.
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;
@@ -159,15 +163,15 @@ impl<K, V> SortedMap<K, V> {
         entry
     }
 
-    /// Removes a chunk if it is empty, and merges it with a neighbour if both fit into half a chunk. That bounds the
-    /// memory of a map that has shrunk.
+    /// Removes a chunk if it is empty, and merges it with a neighbour if both fit into half a chunk. So a map that
+    /// has shrunk frees the memory of its entries.
     fn merge_small(&mut self, at: usize) {
         let chunks = self.chunks.as_mut_slice();
         let len = chunks[at].len();
         let left = if len == 0 {
             self.chunks.remove(at);
-            if self.chunks.is_empty() {
-                self.chunks = Vec::new();
+            if self.chunks.len() <= self.chunks.capacity() / 4 {
+                self.chunks.shrink_to_fit();
             }
             return;
         } else if at + 1 < chunks.len() && len + chunks[at + 1].len() <= Self::CHUNK_MAX / 2 {
@@ -236,7 +240,8 @@ impl<K: Ord, V> SortedMap<K, V> {
             return (START, false);
         }
         // The last chunk that does not begin above the key, or else the first.
-        let (mut chunk, mut above) = (0, chunks.len());
+        let mut chunk = 0;
+        let mut above = chunks.len();
         while above - chunk > 1 {
             let middle = chunk.midpoint(above);
             if chunks[middle].as_slice()[0].0.borrow().cmp(key).is_gt() {
@@ -246,7 +251,8 @@ impl<K: Ord, V> SortedMap<K, V> {
             }
         }
         let entries = chunks[chunk].as_slice();
-        let (mut index, mut end) = (0, entries.len());
+        let mut index = 0;
+        let mut end = entries.len();
         while index < end {
             let middle = index.midpoint(end);
             match entries[middle].0.borrow().cmp(key) {
@@ -353,7 +359,8 @@ impl<K: Ord, V> SortedMap<K, V> {
         if from < to {
             match &self.chunks[from.chunk..=to.chunk] {
                 [first, between @ .., last] => {
-                    let (front, back) = (first[from.index..].iter(), last[..to.index].iter());
+                    let front = first[from.index..].iter();
+                    let back = last[..to.index].iter();
                     chain = Chain { front, chunks: between.iter(), back };
                 }
                 only => chain.front = only[0][from.index..to.index].iter(),
@@ -371,7 +378,8 @@ impl<K: Ord, V> SortedMap<K, V> {
         if from < to {
             match &mut self.chunks[from.chunk..=to.chunk] {
                 [first, between @ .., last] => {
-                    let (front, back) = (first[from.index..].iter_mut(), last[..to.index].iter_mut());
+                    let front = first[from.index..].iter_mut();
+                    let back = last[..to.index].iter_mut();
                     chain = Chain { front, chunks: between.iter_mut(), back };
                 }
                 only => chain.front = only[0][from.index..to.index].iter_mut(),

@@ -42,7 +42,8 @@ fn apply(
             model.retain(is_chosen);
         }
         7 => {
-            let (mut rest, mut expected) = (ours.split_off(&key), model.split_off(&key));
+            let mut rest = ours.split_off(&key);
+            let mut expected = model.split_off(&key);
             assert_same(&rest, &expected);
             assert_same(ours, model);
             ours.append(&mut rest);
@@ -58,7 +59,8 @@ fn apply(
 fn assert_same(ours: &SortedMap<u16, Value>, model: &BTreeMap<u16, Value>) {
     ours.assert_chunks();
     assert!(model.iter().all(|(key, value)| ours.get(key) == Some(value)));
-    let (mut entries, mut expected) = (ours.iter(), model.iter());
+    let mut entries = ours.iter();
+    let mut expected = model.iter();
     for step in 0..=model.len() {
         assert_eq!(entries.len(), expected.len());
         if step % 3 == 0 {
@@ -72,7 +74,8 @@ fn assert_same(ours: &SortedMap<u16, Value>, model: &BTreeMap<u16, Value>) {
 proptest! {
     #[test]
     fn a_map_behaves_as_a_b_tree(steps in prop::collection::vec((0..90_u8, 0..KEYS, 0..KEYS / 3), 0..40)) {
-        let (mut ours, mut model) = (SortedMap::new(), BTreeMap::new());
+        let mut ours = SortedMap::new();
+        let mut model = BTreeMap::new();
         for step in steps {
             apply(&mut ours, &mut model, step);
             assert_same(&ours, &model);
