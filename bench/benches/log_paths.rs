@@ -6,6 +6,7 @@ use std::sync::Arc;
 use chronik_log::disk::real::RealDisk;
 use chronik_log::{Files, Log, LogOptions, Open};
 use chronik_records::batch::{BatchBuilder, Codec, Compression, NewRecord, Origin, Validated};
+use chronik_types::permit::Permit;
 use chronik_types::{LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, TopicId};
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
 
@@ -48,8 +49,8 @@ fn append_and_trim(log: &mut Log, batch: &mut Validated) {
     let appended = log.append(batch, LeaderEpoch(0), Origin::Client, NOW).expect("there is room");
     if appended.rolled {
         let end = log.end_offset();
-        log.delete_records(end);
-        if let Some(job) = log.apply_retention(NOW, end).expect("files are there") {
+        log.delete_records(end, &Permit::for_own_log());
+        if let Some(job) = log.remove_below_start().expect("files are there") {
             job.run().expect("files are there");
         }
         log.sync().expect("the disk works");

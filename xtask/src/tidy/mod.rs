@@ -5,6 +5,7 @@
 
 mod comments;
 mod crate_table;
+mod deleters;
 mod docs;
 mod features;
 mod generated;
@@ -65,6 +66,7 @@ const RULES: &[Rule] = &[
     ("comments", comments::check),
     ("statements", statements::check),
     ("mechanisms", mechanisms::check),
+    ("deleters", deleters::check),
     ("systems", systems::check),
     ("unsafe", unsafe_code::check),
     ("docs", docs::check),

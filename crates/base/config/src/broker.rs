@@ -101,8 +101,6 @@ settings! { Reader, Broker;
     /// Intervals of background log maintenance.
     #[derive(Clone, Debug, PartialEq)]
     pub struct MaintenanceConfig(read) {
-        /// Whether retention and compaction wait for the confirmation of a recovered quorum.
-        pub is_recovering: bool = crate::stored::QuorumRecovery::is_pending(read.layers.cluster),
         pub retention_check_interval_ms: u64 = "log.retention.check.interval.ms",
         pub flush_check_interval_ms: u64 = "log.flush.scheduler.interval.ms",
         pub recovery_point_checkpoint_interval_ms: u64 = "log.flush.offset.checkpoint.interval.ms",

@@ -49,6 +49,7 @@ mod telemetry;
 mod tier;
 mod topic;
 mod transactions;
+pub mod trust;
 mod undelete;
 mod value;
 

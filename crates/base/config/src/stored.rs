@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use chronik_types::{LeaderEpoch, Millis, NodeId, ProducerId, SortedMap, SortedSet, TopicId};
 
+use crate::trust::ShortenedRetention;
 use crate::{Lookup, MirrorState};
 
 /// Whether a key holds stored state, of this release or of another.
@@ -26,6 +27,7 @@ pub(crate) fn is_readable(key: &str, value: &str) -> bool {
         CopiedSettings::KEY => CopiedSettings::decode(value).is_some(),
         TableOrigin::KEY => TableOrigin::decode(value).is_some(),
         QuorumRecovery::KEY => QuorumRecovery::decode(value).is_some(),
+        ShortenedRetention::KEY => ShortenedRetention::decode(value).is_some(),
         MirrorSources::KEY => MirrorSources::decode(value).is_some(),
         DeletedCopies::KEY => DeletedCopies::decode(value).is_some(),
         ProducerIdMin::KEY => ProducerIdMin::decode(value).is_some(),

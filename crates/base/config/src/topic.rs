@@ -5,6 +5,7 @@
 //! valid value, or as unset if there is none.
 
 use chronik_types::Name;
+use chronik_types::permit::Trust;
 
 use super::setting::{Known, Reader, key, settings};
 use super::tier::topic_rules::FOLLOWS_TOTAL;
@@ -183,6 +184,8 @@ settings! { Reader, Topic;
         pub unclean_leader_election: bool = "unclean.leader.election.enable",
         /// `chronik.key.validation`, `chronik.value.validation` and their aliases; `None` if both are off.
         pub validation: Option<Validation> = Validation::resolve(read.overrides),
+        /// The deletions for which these settings can be trusted.
+        pub trust: Trust = crate::trust::trust(read.overrides, read.layers),
         /// `None` if the topic was never mirrored.
         pub mirrored: Option<MirroredTopic> = MirroredTopic::of(read.overrides),
         pub writer: Writer = match MirroredTopic::of(read.overrides) {

@@ -8,6 +8,7 @@ pub mod budget;
 pub mod clocks;
 pub mod critical;
 pub mod current_task;
+pub mod deletions;
 pub mod env;
 pub mod fair_queue;
 pub mod health;

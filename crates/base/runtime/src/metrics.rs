@@ -7,6 +7,7 @@ use std::sync::Arc;
 use chronik_types::{Name, NodeId, SortedMap};
 use parking_lot::Mutex;
 
+use crate::deletions::Deletions;
 pub use crate::page::{
     Counter, Family, Gauge, Labels, Metric, MetricType, Page, Reading, Value, write_all, write_as_kafka,
 };
@@ -34,6 +35,8 @@ crate::metrics! {
     pub struct Metrics {
         /// How many requests there were, how long they took, and how they were answered.
         pub requests: Arc<Requests>;
+        /// The permits for deletions, which are counted by reason.
+        pub deletions: Arc<Deletions>;
         /// Metrics by log directory and by replica.
         pub usage: Arc<Usage>;
         /// Metrics of the share coordinator and of dead letters.
@@ -172,6 +175,7 @@ impl Metrics {
             }
         }
         self.usage.write(&mut page);
+        self.deletions.write(&mut page);
         self.shares.write(&mut page);
         self.share_state.write(&mut page);
         let mut family = Family::new(&mut page, "chronik_groups", "Groups that this node coordinates");

@@ -60,6 +60,7 @@ impl BrokerCore {
     pub fn close(&self) {
         let metadata_is_clean = self.cluster.quorum.stop();
         self.replicas.moves.park();
+        self.replicas.keep_history(true);
         closing::stop(&self.replicas.checkpoints, metadata_is_clean, self.cluster.broker_epoch());
     }
 

@@ -3,6 +3,7 @@
 use std::future::ready;
 use std::sync::Arc;
 
+use chronik_calls::deletion::Pending;
 use chronik_metadata::image::MetadataImage;
 use chronik_records::batch::{BatchError, Validated};
 use chronik_replica::partition::Partition;
@@ -30,6 +31,11 @@ pub trait Service: Send + Sync {
 
     /// Adds a handler for each of its rows in the table of calls.
     fn calls(self: Arc<Self>, _handlers: &mut Handlers) {}
+
+    /// Returns the users' data that it would delete if it had the permits, for the review of a recovery.
+    fn pending_deletions(self: Arc<Self>) -> BoxFuture<'static, Pending> {
+        Box::pin(ready(Pending::default()))
+    }
 
     /// Returns its part in Produce, if it has one. Called once.
     fn produce_hook(self: Arc<Self>) -> Option<Arc<dyn ProduceHook>> {

@@ -6,11 +6,12 @@
 //!
 //! The ledger does no I/O. The engine appends the batches from [`Ledger::appends`] at exactly their offsets.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 
 use bytes::Bytes;
 use chronik_records::batch::EndTxnMarker;
+use chronik_types::permit::{Deletion, Permit, Trust};
 use chronik_types::{LeaderEpoch, Offset, ProducerEpoch};
 
 use crate::Encoded;
@@ -90,6 +91,8 @@ pub struct Ledger<S: State, T, R> {
     appends: Vec<Append>,
     /// Whether a decision was refused for its size, since the engine last asked.
     was_too_large: Cell<bool>,
+    /// The permits that decisions have used since the engine last asked.
+    permits: RefCell<Vec<Permit>>,
 }
 
 impl<S: State, T, R> Ledger<S, T, R> {
@@ -105,6 +108,7 @@ impl<S: State, T, R> Ledger<S, T, R> {
             unwritten: VecDeque::new(),
             appends: Vec::new(),
             was_too_large: Cell::new(false),
+            permits: RefCell::default(),
         }
     }
 
@@ -116,6 +120,23 @@ impl<S: State, T, R> Ledger<S, T, R> {
     /// Returns whether that was noted since the last call.
     pub(crate) fn take_too_large(&self) -> bool {
         self.was_too_large.take()
+    }
+
+    /// Returns the `tombstones` that carry out a deletion, if that is permitted.
+    pub fn permitted(
+        &self,
+        trust: Trust,
+        deletion: Deletion,
+        tombstones: impl Iterator<Item = S::Change>,
+    ) -> Vec<S::Change> {
+        let Some(permit) = Permit::decide(trust, deletion) else { return Vec::new() };
+        self.permits.borrow_mut().push(permit);
+        tombstones.collect()
+    }
+
+    /// Returns the permits that were used since the last call.
+    pub(crate) fn take_permits(&self) -> Vec<Permit> {
+        self.permits.take()
     }
 
     /// Returns the speculative machine, which includes uncommitted changes.

@@ -5,6 +5,7 @@ use chronik_config::MirroredTopic;
 use chronik_metadata::cluster::{ClusterState, ConfigResource, ResourceKind, TRANSACTION_VERSION};
 use chronik_metadata::image::MetadataImage;
 use chronik_types::Name;
+use chronik_types::permit::Trust;
 use chronik_types::{Millis, Offset, PartitionIndex, TopicId};
 
 /// How many more topics and partitions a request may name than the cluster has.
@@ -77,6 +78,8 @@ pub trait View {
         2 * self.partition_count() + ENTRIES_SPARE
     }
 
+    /// The deletions for which the metadata can be trusted.
+    fn trust(&self) -> Trust;
     /// What a topic's keys say of its mirror, if it ever had one.
     fn mirrored(&self, _topic: &str) -> Option<MirroredTopic> {
         None
@@ -130,6 +133,10 @@ impl View for MetadataImage {
 
     fn group_config(&self, group: &str, key: &str) -> Option<Name> {
         self.state.config(&ConfigResource::new(ResourceKind::Group, group))?.get(key).cloned()
+    }
+
+    fn trust(&self) -> Trust {
+        self.state.trust()
     }
 
     fn mirrored(&self, topic: &str) -> Option<MirroredTopic> {

@@ -8,6 +8,7 @@ use chronik_raft::{Action, Event, ResignReason};
 use chronik_records::batch::Header;
 use chronik_runtime::env::Blocking;
 use chronik_types::Offset;
+use chronik_types::permit::Permit;
 
 use super::control::PendingLeadership;
 use super::room::Room;
@@ -204,7 +205,7 @@ impl Quorum {
         if let Err(error) = state.store.lower_log_bounds(&state.log, end) {
             return self.env.halt(&format!("metadata log cannot be truncated: {error}"));
         }
-        match state.log.truncate_to(end, self.env.now()) {
+        match state.log.truncate_to(end, self.env.now(), &Permit::for_own_log()) {
             Ok(None) => {}
             Ok(Some(cut)) => {
                 tracing::info!(from = %cut.from, to = %cut.to, "the metadata log was truncated where it diverged from the leader's");

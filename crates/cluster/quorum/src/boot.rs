@@ -13,6 +13,7 @@ use chronik_metadata::image::ImageBuilder;
 use chronik_metadata::records::Change;
 use chronik_raft::{ControlRecord, EpochStart, LogState, RaftOptions, SnapshotId};
 use chronik_records::batch::BatchIter;
+use chronik_types::permit::Permit;
 use chronik_types::{LeaderEpoch, Offset};
 
 use super::batches::{Fault, READ_BYTES, control_records, corrupt, for_each_record, read_batches};
@@ -55,11 +56,11 @@ pub(super) fn load(boot: Boot) -> Result<Booted, LogError> {
         // A snapshot fetched from the leader may have superseded a log that holds uncommitted records.
         let is_older = log.latest_epoch().is_some_and(|latest| latest < snapshot.epoch);
         if log.end_offset() < snapshot.offset || is_older {
-            log.truncate_fully_and_start_at(snapshot.offset, boot.now)?;
+            log.truncate_fully_and_start_at(snapshot.offset, boot.now, &Permit::for_own_log())?;
         } else if log.start_offset() > Offset::ZERO {
             // A prefix of the log was deleted. The exact start offset is not stored, but the snapshot covers everything
             // before its own offset.
-            log.delete_records(snapshot.offset);
+            log.delete_records(snapshot.offset, &Permit::for_own_log());
         }
     }
     found.walk(&log)?;

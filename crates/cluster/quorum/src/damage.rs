@@ -14,6 +14,7 @@ use chronik_log::disk::{Mode, read_file};
 use chronik_log::{Context, Log, LogError, OnDamage, Open, Recovery};
 use chronik_raft::{ControlRecord, LogState, SnapshotId, VoterSet};
 use chronik_records::batch::BatchIter;
+use chronik_types::permit::Permit;
 use chronik_types::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 
 use super::batches::control_records;
@@ -94,7 +95,7 @@ pub(super) fn open_log(
     let (mut log, recovery) = Log::open(&boot.files, open)?;
     log_recovery(&recovery);
     if log.start_offset() > covered {
-        log.truncate_fully_and_start_at(covered, boot.now)?;
+        log.truncate_fully_and_start_at(covered, boot.now, &Permit::for_own_log())?;
     }
     Ok((log, boot.raft.can_vote && voters.len() > 1))
 }
@@ -140,7 +141,7 @@ pub(super) fn truncate_unknown_epoch(
     if boot.raft.can_vote {
         store.make(CATCHING_UP_MARKER)?;
     }
-    log.truncate_to(last.start_offset, boot.now)?;
+    log.truncate_to(last.start_offset, boot.now, &Permit::for_own_log())?;
     found.epochs.pop();
     found.end = log.end_offset();
     found.kraft_versions.retain(|(offset, _)| *offset < found.end);

@@ -17,6 +17,7 @@ use chronik_raft::{
     ControlRecord, Event, SnapshotContext, SnapshotFooter, SnapshotHeader, SnapshotId, is_recovered_since,
 };
 use chronik_runtime::env::Urgency;
+use chronik_types::permit::Permit;
 use chronik_types::{Millis, Name, Offset};
 
 use super::snapshot_reader::{Content, SnapshotReader};
@@ -160,12 +161,12 @@ impl Quorum {
             Ok(None) => return,
             Err(error) => return tracing::warn!(%error, "old snapshots of the metadata were not removed"),
         };
-        if !state.log.delete_records(oldest.offset) {
+        if !state.log.delete_records(oldest.offset, &Permit::for_own_log()) {
             return;
         }
         self.step(state, Event::LogStartMoved { start: oldest.offset });
-        let removal = state.log.apply_retention(self.env.now(), oldest.offset);
-        // A segment that has rolled for its deletion stays open until the next sync.
+        let removal = state.log.remove_below_start();
+        // A segment that has just rolled stays open until the next sync.
         state.dirty |= state.log.needs_sync();
         match removal {
             Ok(None) => {}
@@ -220,10 +221,9 @@ impl Quorum {
             return self.env.halt(&format!("a fetched snapshot cannot be made durable: {error}"));
         }
         state.unappended.clear();
-        let emptied = state
-            .store
-            .lower_log_bounds(&state.log, id.offset)
-            .and_then(|()| state.log.truncate_fully_and_start_at(id.offset, self.env.now()));
+        let emptied = state.store.lower_log_bounds(&state.log, id.offset).and_then(|()| {
+            state.log.truncate_fully_and_start_at(id.offset, self.env.now(), &Permit::for_own_log())
+        });
         if let Err(error) = emptied {
             return self.env.halt(&format!("metadata log cannot be emptied for a snapshot: {error}"));
         }

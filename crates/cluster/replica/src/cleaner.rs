@@ -19,6 +19,7 @@ use chronik_runtime::clocks::Clocks;
 use chronik_runtime::env::{Env, Urgency};
 use chronik_runtime::metrics::Metrics;
 use chronik_runtime::tasks::Tasks;
+use chronik_types::permit::Reason;
 use chronik_types::{Millis, Offset, PartitionIndex, SortedMap, SortedSet, TopicId};
 use parking_lot::Mutex;
 
@@ -278,9 +279,6 @@ fn assess(cleaner: &Cleaner, partition: &Partition, now: Millis) -> (Option<(Log
 
 /// Picks the dirtiest log that is due for compaction and creates its job. Blocks.
 fn pick(cleaner: &Cleaner) -> Option<Job> {
-    if cleaner.config.load().maintenance.is_recovering {
-        return None;
-    }
     let mut dirty = cleaner.choosing.lock();
     if !cleaner.clocks.is_trusted(&*cleaner.env) {
         return None;
@@ -309,7 +307,7 @@ fn pick(cleaner: &Cleaner) -> Option<Job> {
     }
 }
 
-/// Creates the job that compacts a log. Blocks.
+/// Creates the job that compacts a log, if that is permitted. Blocks.
 fn begin(
     cleaner: &Cleaner,
     partition: Arc<Partition>,
@@ -317,6 +315,8 @@ fn begin(
     now: Millis,
 ) -> Option<Job> {
     let config = cleaner.config.load().cleaner.clone();
+    let start = partition.with_log(|log, _| log.start_offset())?;
+    let permit = partition.permit(Reason::Compaction, start..log_to_clean.first_uncleanable)?;
     partition.leave_journal(log_to_clean.first_uncleanable);
     let bytes = config.dedupe_buffer_bytes / u64::from(config.threads.max(1));
     let map = OffsetMap::new(
@@ -326,7 +326,8 @@ fn begin(
     );
     let first_dirty = if is_catalog(&partition) { Offset::ZERO } else { log_to_clean.first_dirty };
     let range = LogToClean { first_dirty, ..*log_to_clean };
-    let mut cleaning = partition.with_log(|log, _| log.begin_cleaning(&range, map, now)).flatten()?;
+    let mut cleaning =
+        partition.with_log(|log, _| log.begin_cleaning(&range, map, now, &permit)).flatten()?;
     let lag_max = Duration::from_millis(cleaner.config.load().replication.lag_max_ms);
     if let Some(offset) = partition.lowest_fetch_offset(cleaner.env.elapsed(), lag_max) {
         cleaning.keep_deletes_from(offset);

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use chronik_log::disk::FileSystem;
 use chronik_log::{Flush, LogError};
 use chronik_types::Millis;
+use chronik_types::permit::Permit;
 
 use crate::checkpoints::Checkpoints;
 use crate::partition::{Partition, PendingTruncation, Saved};
@@ -18,6 +19,8 @@ struct Truncating<'a> {
     pending: PendingTruncation,
     /// Whether the disk had room for the batches that are removed.
     is_kept: bool,
+    /// Without one, the log stays as it is.
+    permit: Option<Permit>,
     flush: Option<Flush>,
     result: &'a mut Result<(), LogError>,
 }
@@ -32,7 +35,8 @@ pub fn truncate_together(
     let mut results = vec![Ok(()); truncations.len()];
     let mut by_dir: Vec<Vec<Truncating<'_>>> = checkpoints.dirs().iter().map(|_| Vec::new()).collect();
     for ((partition, pending), result) in truncations.iter().zip(&mut results) {
-        let one = Truncating { partition, pending: *pending, is_kept: true, flush: None, result };
+        let one =
+            Truncating { partition, pending: *pending, is_kept: true, permit: None, flush: None, result };
         by_dir[partition.dir_index(checkpoints.dirs())].push(one);
     }
     for (at, logs) in by_dir.into_iter().enumerate().filter(|(_, logs)| !logs.is_empty()) {
@@ -58,6 +62,7 @@ fn truncate_in(checkpoints: &Checkpoints, at: usize, mut logs: Vec<Truncating<'_
         dir.data.failed(&error);
     }
     step(&mut logs, |one| one.prepare(now));
+    logs.retain(|one| one.permit.is_some());
     // A log may have moved before it was prepared. Its leader reports the divergence again.
     logs.extract_if(.., |one| !one.partition.is_in(&dir.data))
         .for_each(|one| one.partition.cancel_truncation(one.pending.epoch));
@@ -77,7 +82,10 @@ fn truncate_in(checkpoints: &Checkpoints, at: usize, mut logs: Vec<Truncating<'_
         |logs: &[Truncating<'_>]| checkpoints.lower_recovery_points(at, logs.iter().map(|one| one.partition));
     let lowered = dir.data.bounds.lower_all(bounds).and_then(|()| lower(&logs));
     step(&mut logs, |_| lowered.clone());
-    step(&mut logs, |one| one.partition.cut(&one.pending, one.is_kept, now).map(|flush| one.flush = flush));
+    step(&mut logs, |one| {
+        let permit = one.permit.as_ref().expect("logs without a permit were left out");
+        one.partition.cut(&one.pending, one.is_kept, now, permit).map(|flush| one.flush = flush)
+    });
     flush(&mut logs, whole.as_deref(), |one, _, flushed| {
         one.partition.with_log(|log, _| log.finish_truncation(flushed.clone())).unwrap_or(flushed)
     });
@@ -93,6 +101,10 @@ impl Truncating<'_> {
         // After an unclean election, the leader's offset may lie inside one of this log's batches.
         let to = self.partition.with_log(|log, _| log.truncation_point(self.pending.to)).transpose()?;
         self.pending.to = to.unwrap_or(self.pending.to);
+        self.permit = self.partition.permit_truncation(&self.pending);
+        if self.permit.is_none() {
+            return Ok(());
+        }
         match self.partition.prepare_truncation(&self.pending, now)? {
             Saved::Nothing => {}
             Saved::NoRoom => self.is_kept = false,

@@ -6,6 +6,7 @@
 
 pub mod balance;
 mod call;
+pub mod deletion;
 mod field;
 pub mod headers;
 pub mod mirror;

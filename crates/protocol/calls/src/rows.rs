@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_types::{NodeId, Offset, PartitionIndex, SortedMap, TopicId};
 
-use crate::{balance, mirror, network, schedule, share, storage, table, task, undelete, zone};
+use crate::{balance, deletion, mirror, network, schedule, share, storage, table, task, undelete, zone};
 
 crate::call::calls! {
     /// Returns the replicas that the broker cannot serve, and what else it knows to be wrong with it.
@@ -269,11 +269,20 @@ crate::call::calls! {
     ClaimReplicas { broker: NodeId, broker_epoch: i64, partitions: Vec<(TopicId, i32)> } -> (),
         versions 0.., by Controller, needs [ClusterAction on Cluster], Changes (broker);
 
+    /// Asks the broker's deleters what they would delete if the recovery were confirmed, in all topics.
+    ListPendingDeletions {} -> deletion::Pending,
+        versions 0.., by EachBroker, needs [Alter on Cluster], Reads;
+
+    /// Returns what the broker has recently deleted of the topics with this name, and when. It leaves out the groups
+    /// that the caller may not describe.
+    ListDeletions { topic: String } -> deletion::History,
+        versions 0.., by EachBroker, needs [Describe on Topic(topic)], Reads;
+
     /// Lets the elections of a recovery go ahead without these brokers.
     ExcludeFromRecovery { brokers: Vec<NodeId> } -> (),
         versions 0.., by Controller, needs [Alter on Cluster], Changes (brokers);
 
-    /// Resumes what a recovery has paused: retention, compaction, tiering and balancing.
+    /// Accepts the recovered metadata. Deletions, uploads and balancing resume.
     ConfirmRecovery {} -> (),
         versions 0.., by Controller, needs [Alter on Cluster], Changes;
 

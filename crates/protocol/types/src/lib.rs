@@ -10,6 +10,7 @@ pub mod java;
 pub mod marks;
 mod network;
 mod partition_map;
+pub mod permit;
 pub mod planted;
 pub mod properties;
 pub mod share;

@@ -37,11 +37,13 @@ use chronik_broker_core::coordinators::Coordinators;
 use chronik_broker_core::produce::ProduceHook;
 use chronik_broker_core::supervisor::{Kind, Part, Plan};
 use chronik_broker_core::{ImageChange, Service};
+use chronik_calls::deletion::Pending;
 use chronik_config::MirrorConfig;
 use chronik_metadata::cluster::ConfigResource;
 use chronik_metadata::image::MetadataImage;
 use chronik_runtime::metrics::Page;
 use chronik_types::{Name, SortedMap};
+use futures_util::future::BoxFuture;
 
 use error::Error;
 use mirror::{Mirror, Topics, View};
@@ -72,6 +74,15 @@ impl Service for Mirrors {
     fn calls(self: Arc<Self>, handlers: &mut Handlers) {
         calls::add_handlers(&self, handlers);
         follow::local::add_handlers(&self.coordinators, handlers);
+    }
+
+    fn pending_deletions(self: Arc<Self>) -> BoxFuture<'static, Pending> {
+        let mut pending = Pending::default();
+        for mirror in self.all() {
+            let config = mirror.view().config;
+            mirror.copies.lock().add_pending_deletions(&config, &mut pending);
+        }
+        Box::pin(std::future::ready(pending))
     }
 
     fn produce_hook(self: Arc<Self>) -> Option<Arc<dyn ProduceHook>> {

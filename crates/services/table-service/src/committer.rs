@@ -22,6 +22,7 @@ use chronik_table::table::{Change, Table};
 use chronik_table::{maintenance, names};
 use chronik_types::Offset;
 use chronik_types::acl::Operation::Read;
+use chronik_types::permit::{Extent, Reason};
 use tokio::sync::oneshot;
 
 use crate::outside::Client;
@@ -330,7 +331,10 @@ impl<'a> Committer<'a> {
         let table = Arc::clone(&self.table);
         let now = self.tables.cluster.clocks.now(self.tables.env());
         let policy = self.entry.policy;
-        let plan = self.tables.files.compute(move || maintenance::plan(&table, &policy, now)).await;
+        let tables = Arc::clone(self.tables);
+        let entry = self.entry.clone();
+        let permit = move |rows| tables.permit(Reason::TableRetention, &entry, Extent::Rows(rows));
+        let plan = self.tables.files.compute(move || maintenance::plan(&table, &policy, now, permit)).await;
         let problem = plan.as_ref().err().filter(|_| policy.is_maintained).map(ToString::to_string);
         let plan = plan.unwrap_or_default();
         if problem.is_some() || !self.machine.has_failed_job(&plan) {
@@ -340,6 +344,9 @@ impl<'a> Committer<'a> {
     }
 
     async fn expire(&mut self, snapshots: Vec<i64>) -> Result<(), Failure> {
+        if self.tables.permit(Reason::Obsolete, &self.entry, Extent::Rows(0)).is_none() {
+            return Ok(());
+        }
         // An outside catalog orders only the commits that add a snapshot, so no other may count as a version.
         let version = self.entry.outside.is_none().then(|| self.table.next_version());
         let updates = version.into_iter().chain([Update::RemoveSnapshots(snapshots)]).collect();

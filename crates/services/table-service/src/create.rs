@@ -16,6 +16,7 @@ use chronik_table::progress::{Position, Progress};
 use chronik_table::removals::Removals;
 use chronik_table::table::{Change, Table};
 use chronik_table::upsert::Warning;
+use chronik_types::permit::{Extent, Reason};
 use chronik_types::{Offset, PartitionIndex};
 use uuid::Uuid;
 
@@ -184,7 +185,9 @@ impl Tables {
         }
         let mut objects = self.files.list(&entry.location).await?;
         objects.retain(|object| should_delete(&object.key));
-        self.files.delete(&objects).await
+        self.files
+            .delete(&objects, &self.require(Reason::TableDropped, entry, Extent::Rows(entry.totals.rows)))
+            .await
     }
 
     /// Returns the first commit of a restored topic's table: a copy of the table that it had in the other cluster, if

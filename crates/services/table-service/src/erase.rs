@@ -17,6 +17,7 @@ use chronik_table::rebuild::Origin;
 use chronik_table::removals::{Erasure, Offsets, Removals};
 use chronik_table::rows::Rows;
 use chronik_table::table::{Change, Table};
+use chronik_types::permit::{Extent, Reason};
 
 use crate::ingest::SERVICE;
 use crate::output::Output;
@@ -103,6 +104,7 @@ impl Tables {
         if change.removed.is_empty() {
             return Ok((search.erased, None));
         }
+        self.require(Reason::RowsErased, entry, Extent::Rows(search.erased.rows));
         change.added = output.finish().await?;
         removals.erasure = Some(self.store_erased(table, search.offsets).await?);
         change.properties = removals.properties();

@@ -20,6 +20,7 @@ use chronik_table::removals::{Offsets, Removals, Removed};
 use chronik_table::rows::Rows;
 use chronik_table::table::{Deletes, Table};
 use chronik_table::{names, upsert};
+use chronik_types::permit::Permit;
 use chronik_types::{Millis, SortedMap};
 use futures_util::future::try_join_all;
 use parking_lot::Mutex;
@@ -230,7 +231,7 @@ impl Files {
         Ok(objects)
     }
 
-    pub(crate) async fn delete(&self, objects: &[Object]) -> Result<(), Failure> {
+    pub(crate) async fn delete(&self, objects: &[Object], _: &Permit) -> Result<(), Failure> {
         for some in objects.chunks(CONCURRENT_REQUESTS) {
             try_join_all(some.iter().map(|object| self.store.delete(&object.key))).await?;
         }

@@ -12,6 +12,7 @@ use chronik_table::removals::Removals;
 use chronik_table::rows::Rows;
 use chronik_table::table::{Change, Deletes, Table};
 use chronik_table::{maintenance, names};
+use chronik_types::permit::{Extent, Reason};
 use chronik_types::{Millis, SortedMap, SortedSet};
 use futures_util::future::try_join_all;
 
@@ -140,9 +141,7 @@ impl Tables {
     /// Deletes the files of expired snapshots, and those of commits that have failed. Returns whether no file with erased
     /// rows is left.
     pub(crate) async fn sweep(&self, table: &Arc<Table>, entry: &crate::Entry) -> Result<bool, Failure> {
-        if self.cluster.image().state.is_recovering() {
-            return Ok(false);
-        }
+        let Some(permit) = self.permit(Reason::Obsolete, entry, Extent::Rows(0)) else { return Ok(false) };
         let version = if chronik_types::planted!(SweepUndecidedFiles) { u64::MAX } else { table.version() };
         let mut objects = self.unreferenced(table, entry).await?;
         let is_garbage =
@@ -151,7 +150,7 @@ impl Tables {
         objects.retain(|object| is_garbage(object, Millis(i64::MAX)));
         let (garbage, young): (Vec<_>, Vec<_>) =
             objects.into_iter().partition(|one| is_garbage(one, self.env().now()));
-        self.files.delete(&garbage).await?;
+        self.files.delete(&garbage, &permit).await?;
         Ok(Removals::of(&table.metadata.properties)?.erasure.is_none_or(|erasure| {
             table.metadata.snapshots.iter().all(|snapshot| snapshot.sequence_number >= erasure.sequence)
                 && young.iter().all(|object| object.modified.0 > erasure.erased_ms)

@@ -43,6 +43,7 @@ use chronik_broker_core::coordinators::topics::CoordinatorTopic;
 use chronik_broker_core::produce::ProduceHook;
 use chronik_broker_core::supervisor::{self, Kind, Plan, TaskId};
 use chronik_broker_core::{ImageChange, Service};
+use chronik_calls::deletion::Pending;
 use chronik_client::topic_client::TopicClient;
 use chronik_config::{NoOverrides, TableConfig, TableMode};
 use chronik_metadata::cluster::{ClusterState, ConfigResource, TABLES_TOPIC};
@@ -51,7 +52,9 @@ use chronik_runtime::env::Env;
 use chronik_runtime::metrics::{Page, write_all};
 use chronik_runtime::wait::Changes;
 use chronik_table::convert::{Lookup, Named};
+use chronik_table::maintenance;
 use chronik_table::maintenance::Policy;
+use chronik_types::permit::{Deletion, Extent, Permit, Reason};
 use chronik_types::{Name, SortedMap, TopicId};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -144,6 +147,32 @@ impl Service for Tables {
             .add_calls(COMMITTER, handlers, |handlers| calls::add_handlers(&self, handlers));
     }
 
+    fn pending_deletions(self: Arc<Self>) -> BoxFuture<'static, Pending> {
+        Box::pin(async move {
+            let mut pending = Pending::default();
+            for handle in self.committers() {
+                let entry = self.catalog.entry(handle.topic_id);
+                let policy = self.policy(handle.topic_id).or(entry.as_ref().map(|entry| entry.policy));
+                let Some(policy) = policy.filter(|policy| policy.retention_ms.is_some()) else { continue };
+                let Some((entry, table)) = entry.zip(handle.state.lock().table.clone()) else {
+                    pending.unknown.push(format!("it has not loaded the table of {}", handle.topic));
+                    continue;
+                };
+                let now = self.env().now();
+                let ask = move || {
+                    let mut asked = None;
+                    let _ = maintenance::plan(&table, &policy, now, |rows| {
+                        asked = Some(deletion(Reason::TableRetention, &entry, Extent::Rows(rows)));
+                        None
+                    });
+                    asked
+                };
+                pending.add(self.files.compute(ask).await);
+            }
+            pending
+        })
+    }
+
     fn produce_hook(self: Arc<Self>) -> Option<Arc<dyn ProduceHook>> {
         Some(self)
     }
@@ -200,6 +229,21 @@ impl Tables {
         Some(Policy::new(&config_of(&image.state, topic_id), topic.max_compaction_lag_ms))
     }
 
+    /// Asks for the permit to delete rows or files of a table.
+    fn permit(&self, reason: Reason, entry: &Entry, extent: Extent) -> Option<Permit> {
+        let image = self.cluster.image();
+        let trust = match image.state.topic(entry.topic_id()) {
+            Some(topic) => self.cluster.topic_config(&image, &topic.name).trust,
+            None => image.state.trust(),
+        };
+        self.coordinators.replicas.metrics.deletions.permit(trust, deletion(reason, entry, extent))
+    }
+
+    /// As [`Tables::permit`], for what a client has asked for.
+    fn require(&self, reason: Reason, entry: &Entry, extent: Extent) -> Permit {
+        self.coordinators.replicas.metrics.deletions.require(deletion(reason, entry, extent))
+    }
+
     /// Returns what the keys in the store begin with.
     fn prefix(&self) -> &str {
         self.cluster.options.tier.as_ref().map_or("", |tier| &tier.layout.prefix)
@@ -249,6 +293,10 @@ impl Tables {
             });
         }
     }
+}
+
+fn deletion(reason: Reason, entry: &Entry, extent: Extent) -> Deletion {
+    Deletion { reason, topic: entry.topic.as_str().into(), topic_id: entry.topic_id(), extent }
 }
 
 fn committer_id(topic: &Name, topic_id: TopicId) -> TaskId {

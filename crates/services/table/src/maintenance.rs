@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_config::{TableConfig, TableMode};
+use chronik_types::permit::Permit;
 use chronik_types::{Millis, SortedMap, SortedSet};
 use serde::{Deserialize, Serialize};
 
@@ -80,19 +81,25 @@ impl Policy {
     }
 }
 
-/// Plans the maintenance of a table's files. It visits all of them.
+/// Plans the maintenance of a table's files. It visits all of them. `permit` is asked with the number of rows
+/// that are past the retention, if there are any.
 ///
 /// # Errors
 /// As [`Table::deletes`].
-pub fn plan(table: &Table, policy: &Policy, now: Millis) -> Result<Plan, Error> {
+pub fn plan(
+    table: &Table,
+    policy: &Policy,
+    now: Millis,
+    permit: impl FnOnce(u64) -> Option<Permit>,
+) -> Result<Plan, Error> {
     let deletes = table.deletes()?;
     let retention_ms = policy.retention_ms.filter(|_| table.mode == TableMode::Append);
     let outdated = retention_ms.map(|ms| outdated(table, &deletes, ms, now)).unwrap_or_default();
-    if !outdated.is_empty() {
+    let removed = || table.data_files().filter(|entry| outdated.contains(&entry.file.path));
+    if !outdated.is_empty() && permit(removed().map(|entry| entry.file.rows).sum()).is_some() {
         let mut removals = Removals::of(&table.metadata.properties)?;
-        let removed = table.data_files().filter(|entry| outdated.contains(&entry.file.path));
         removals.expired_until =
-            removed.map(|entry| entry.file.newest).fold(removals.expired_until, Ord::max);
+            removed().map(|entry| entry.file.newest).fold(removals.expired_until, Ord::max);
         return Ok(Plan { outdated, properties: removals.properties(), merges: Merges::new() });
     }
     if !policy.is_maintained {

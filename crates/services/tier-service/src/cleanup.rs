@@ -13,6 +13,7 @@ use chronik_broker_core::supervisor::{Context, Problem};
 use chronik_metadata::cluster::{ClusterState, ConfigResource};
 use chronik_metadata::image::MetadataImage;
 use chronik_tier::{METADATA_TOPIC, PartitionId, RemoteSegment, SegmentId, SegmentState, TopicMetrics};
+use chronik_types::permit::Reason;
 use chronik_types::{NodeId, Offset, PartitionIndex, SortedMap, SortedSet, TopicId};
 use futures_util::{StreamExt, stream};
 
@@ -116,20 +117,23 @@ impl Cleanup {
     /// Does some of the pending work. Returns whether there may be more to do at once.
     async fn round(&mut self, tiering: &Tiering) -> Result<bool, Failure> {
         let condemned = self.condemn_unwanted(tiering).await;
-        let due = self.due(tiering);
+        let permitted = |(segment, metrics): (Arc<RemoteSegment>, _)| {
+            Some((tiering.permit(Reason::Obsolete, &segment)?, segment, metrics))
+        };
+        let due: Vec<_> = self.due(tiering).into_iter().filter_map(permitted).collect();
         let is_full = due.len() == ROUND_MAX;
         if !due.is_empty() {
             // Deleting succeeds in a wrong store too, and the objects would then stay for ever.
             tiering.confirm_store().await?;
         }
-        let deletions = due.into_iter().map(|(segment, metrics)| async move {
+        let deletions = due.into_iter().map(|(permit, segment, metrics)| async move {
             assert_eq!(
                 segment.state,
                 SegmentState::DeleteStarted,
                 "objects go only after the catalog says so"
             );
             metrics.delete_requests.inc();
-            let deleted = tiering.remote.bucket.delete(&segment).await;
+            let deleted = tiering.remote.bucket.delete(&segment, &permit).await;
             (segment, deleted.inspect_err(|_| _ = metrics.delete_errors.inc()))
         });
         let deletions: Vec<_> = deletions.collect();
@@ -185,8 +189,11 @@ impl Cleanup {
             // The segments may be newer than this broker's image: of a topic just created, or tiered again.
             let image = tiering.cluster.current_image().await;
             let image = image.map_err(|code| Failure::Other(format!("the controller answers {code}")))?;
-            if !tiering.is_wanted(&image, segments[0].partition.topic_id) {
-                tiering.advance(&segments, SegmentState::DeleteStarted).await?;
+            let id = segments[0].partition.topic_id;
+            let reason =
+                if image.state.topic(id).is_some() { Reason::NotTiered } else { Reason::UnknownTopic };
+            if !tiering.is_wanted(&image, id) && !tiering.delete(reason, &segments).await? {
+                break;
             }
         }
         Ok(())

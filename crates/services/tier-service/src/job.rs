@@ -15,6 +15,7 @@ use chronik_replica::partition::Partition;
 use chronik_tier::{
     Lineage, PartitionId, Record, RemoteSegment, SegmentId, SegmentState, Segments, TopicMetrics,
 };
+use chronik_types::permit::Reason;
 use chronik_types::{LeaderEpoch, Millis, Offset, SortedMap};
 use futures_util::future::{Either, select};
 
@@ -144,24 +145,24 @@ impl Job {
     pub(super) fn segments<T>(&self, read: impl FnOnce(&Segments) -> T) -> Result<T, Failure> {
         self.tiering.remote.with(self.id.topic_id, self.id.index, read).ok_or(Failure::Stale)
     }
-
-    /// Begins the deletion of segments. [`super::cleanup`] removes their objects.
-    pub(super) async fn delete(&self, segments: &[Arc<RemoteSegment>]) -> Result<(), Failure> {
-        self.tiering.advance(segments, SegmentState::DeleteStarted).await
-    }
 }
 
 impl Tiering {
-    /// Takes segments of one partition to `state`, in their order.
-    pub(super) async fn advance(
+    /// Begins the deletion of segments of one partition, in their order, if that is permitted. Returns whether it is.
+    /// [`super::cleanup`] removes their objects.
+    pub(super) async fn delete(
         &self,
+        reason: Reason,
         segments: &[Arc<RemoteSegment>],
-        state: SegmentState,
-    ) -> Result<(), Failure> {
+    ) -> Result<bool, Failure> {
         for some in segments.chunks(RECORDS_MAX) {
-            self.write(&some.iter().map(|segment| self.update(segment, state)).collect::<Vec<_>>()).await?;
+            let mark = |segment: &Arc<RemoteSegment>| {
+                self.permit(reason, segment).map(|_| self.update(segment, SegmentState::DeleteStarted))
+            };
+            let Some(records) = some.iter().map(mark).collect::<Option<Vec<_>>>() else { return Ok(false) };
+            self.write(&records).await?;
         }
-        Ok(())
+        Ok(true)
     }
 
     /// Returns this broker's record that takes a segment to `state`.

@@ -7,6 +7,7 @@
 //! - [`store`] decides whether the store is the cluster's, and whether it takes writes.
 //! - [`cleanup`] deletes objects, also those of topics that are gone.
 //! - [`save`] keeps in the bucket what a restore needs besides the segments.
+//! - [`recovery`] compares the logs and the catalog with the bucket, after a recovery of the quorum.
 //! - [`switch_off`] checks that a topic loses no records when its tiering is switched off.
 //!
 //! A broker without an object store has none of this.
@@ -16,6 +17,7 @@ mod catalogs;
 mod cleanup;
 mod expire;
 mod job;
+mod recovery;
 mod restored;
 mod rewrite;
 mod save;
@@ -38,6 +40,7 @@ use chronik_broker_core::limits::rate::Rate;
 use chronik_broker_core::replicas::Replicas;
 use chronik_broker_core::supervisor::{Kind, Monitor, Plan, Problem};
 use chronik_broker_core::{ImageChange, Service};
+use chronik_calls::deletion::Pending;
 use chronik_client::topic_client::TopicClient;
 use chronik_config::TieringConfig;
 use chronik_log::LogError;
@@ -46,8 +49,11 @@ use chronik_runtime::backoff::Backoff;
 use chronik_runtime::env::Env;
 use chronik_runtime::line_limit::LineLimit;
 use chronik_runtime::metrics::Page;
+use chronik_tier::RemoteSegment;
 use chronik_tier::{Remote, bucket};
+use chronik_types::permit::{Deletion, Extent, Permit, Reason};
 use chronik_types::{ErrorCode, Name, NodeId};
+use futures_util::future::BoxFuture;
 use imbl::OrdMap;
 use parking_lot::Mutex;
 
@@ -125,14 +131,17 @@ impl Service for Tiering {
             });
         }
         plan.want_fn(Kind::single("tier-store").only(), (), &self, store::run);
-        if state.is_recovering() {
-            // All other tasks delete objects, by metadata that may be out of date.
-            return;
-        }
         plan.want_fn(Kind::single("tier-scheduler").only(), (), &self, schedule::run);
         plan.want_fn(Kind::single("tier-cleanup").only(), (), &self, cleanup::run);
+        if state.recovery().is_some() {
+            plan.want_fn(Kind::single("tier-recovery").only(), (), &self, recovery::run);
+        }
         plan.want_fn(Kind::single("tier-saved-state").only(), (), &self, save::run);
         plan.want_fn(Kind::single("tier-saved-schemas").only(), (), &self, save::schemas::run);
+    }
+
+    fn pending_deletions(self: Arc<Self>) -> BoxFuture<'static, Pending> {
+        Box::pin(recovery::pending_deletions(self))
     }
 
     fn calls(self: Arc<Self>, handlers: &mut Handlers) {
@@ -166,6 +175,16 @@ impl Tiering {
 
     fn env(&self) -> &dyn Env {
         &*self.cluster.env
+    }
+
+    /// Asks for the permit to delete a segment, for a reason that does not depend on its topic's retention.
+    fn permit(&self, reason: Reason, segment: &RemoteSegment) -> Option<Permit> {
+        self.replicas.metrics.deletions.permit(self.cluster.image().state.trust(), deletion(reason, segment))
+    }
+
+    /// Whether this cluster may add to the bucket. One whose recovery is unconfirmed may be a rehearsal.
+    fn owns_bucket(&self) -> bool {
+        !self.cluster.image().state.is_recovering()
     }
 
     /// Reads from the current settings.
@@ -202,6 +221,11 @@ impl Tiering {
             None => tracing::debug!("{what} failed and will be tried again: {failure}"),
         }
     }
+}
+
+fn deletion(reason: Reason, RemoteSegment { partition, start, end, .. }: &RemoteSegment) -> Deletion {
+    let extent = Extent::Offsets(partition.index, *start..*end);
+    Deletion { reason, topic: partition.topic.clone(), topic_id: partition.topic_id, extent }
 }
 
 /// Whether a topic with these overrides is tiered. The key has no default at the broker.

@@ -78,7 +78,7 @@ impl Job {
         if !health.is_usable {
             health.waiting.insert((self.id.topic_id, self.id.index));
         }
-        health.is_usable
+        health.is_usable && self.tiering.owns_bucket()
     }
 }
 

@@ -14,6 +14,7 @@ use chronik_tier::bucket::{Content, Error, Throttle};
 use chronik_tier::planner::{Limits, upload_time};
 use chronik_tier::restore::describe_aborted;
 use chronik_tier::{Record, RemoteSegment, SegmentId, SegmentState, Segments};
+use chronik_types::permit::Reason;
 use chronik_types::{LeaderEpoch, Millis, Offset};
 use futures_util::future::{Either, select};
 use uuid::Builder;
@@ -220,7 +221,10 @@ impl Job {
             self.memory.unfinished.insert(segment.id, noticed);
             match (noticed + settle).checked_sub(now).filter(|pause| !pause.is_zero()) {
                 Some(pause) => self.wake_after(pause),
-                None => records.push(Record::Abandon(RemoteSegment::clone(&segment))),
+                None if self.tiering.permit(Reason::Obsolete, &segment).is_some() => {
+                    records.push(Record::Abandon(RemoteSegment::clone(&segment)));
+                }
+                None => {}
             }
         }
         records.truncate(RECORDS_MAX);
@@ -248,12 +252,15 @@ impl Drop for Attempt<'_> {
             };
             // If this fails, the partition's leader abandons the upload later.
             if !may_finish {
-                let _ = tiering.write(&[tiering.update(&segment, SegmentState::DeleteStarted)]).await;
+                let _ = tiering.delete(Reason::Obsolete, &[Arc::new(segment.clone())]).await;
             }
             // A broker that was frozen may have written objects after the others had deleted the segment.
             tiering.env().sleep(tiering.settle()).await;
-            if is_deleted() && !tiering.remote.may_list(&segment) {
-                let _ = tiering.remote.bucket.delete(&segment).await;
+            if is_deleted()
+                && !tiering.remote.may_list(&segment)
+                && let Some(permit) = tiering.permit(Reason::Obsolete, &segment)
+            {
+                let _ = tiering.remote.bucket.delete(&segment, &permit).await;
             }
         });
     }

@@ -6,7 +6,8 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use chronik_types::{LeaderEpoch, Millis, Offset, PartitionIndex, TopicId, TopicPartition};
+use chronik_types::permit::Permit;
+use chronik_types::{LeaderEpoch, Millis, Name, Offset, PartitionIndex, TopicId, TopicPartition};
 use uuid::Uuid;
 
 use crate::checkpoint::{UNLISTED, partition_metadata};
@@ -17,6 +18,8 @@ use crate::{Bounds, Context, DirKind, DirName, Log, LogDir, LogError, LogOptions
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeptFolder {
     pub path: PathBuf,
+    /// The topic's name, of which a long one is cut short.
+    pub topic: Name,
     pub topic_id: TopicId,
     pub partition: PartitionIndex,
     bounds: Bounds,
@@ -43,20 +46,27 @@ impl KeptFolder {
     ) -> KeptFolder {
         let unique = format!("{}_{}_{recovery_point}_{}", topic_id.0.as_simple(), bounds.start, bounds.end);
         let path = dir.join(DirName::with_text(name, DirKind::Deleted, &unique));
-        KeptFolder { path, topic_id, partition: name.partition, bounds, recovery_point }
+        KeptFolder {
+            path,
+            topic: name.topic.clone(),
+            topic_id,
+            partition: name.partition,
+            bounds,
+            recovery_point,
+        }
     }
 
     /// Returns `None` if the path is not that of a kept log.
     pub fn parse(path: &Path) -> Option<KeptFolder> {
         let name = path.file_name()?.to_str()?;
-        let partition = DirName::parse(name)?.topic_partition.partition;
+        let TopicPartition { topic, partition } = DirName::parse(name)?.topic_partition;
         let mut parts = name.strip_suffix("-delete")?.rsplit_once('.')?.1.split('_');
         let topic_id = TopicId(parts.next()?.parse().ok()?);
         let mut offset = || parts.next()?.parse().ok().filter(|offset| *offset >= 0).map(Offset);
         let start = offset()?;
         let recovery_point = offset()?;
         let bounds = Bounds { start, end: offset()? };
-        Some(KeptFolder { path: path.to_owned(), topic_id, partition, bounds, recovery_point })
+        Some(KeptFolder { path: path.to_owned(), topic, topic_id, partition, bounds, recovery_point })
     }
 
     /// Moves a closed log here, which must have left the journal. A log without files gets an empty folder, which tells
@@ -130,7 +140,7 @@ impl KeptFolder {
 
     /// Returns the path to remove. Where possible that is no longer the name of a kept log, so that what an interrupted
     /// removal leaves is not taken for one. `unique` is any fresh id.
-    pub fn give_up(self, dir: &LogDir, unique: Uuid) -> PathBuf {
+    pub fn give_up(self, dir: &LogDir, unique: Uuid, _: &Permit) -> PathBuf {
         let path = self.path.with_extension(format!("{}-delete", unique.as_simple()));
         if dir.files().disk().rename(&self.path, &path).is_ok() { path } else { self.path }
     }

@@ -32,6 +32,9 @@ mod kept;
 mod log;
 mod options;
 mod producers;
+#[cfg(test)]
+#[path = "../tests/it/retention.rs"]
+mod retention;
 mod segment;
 mod set_aside;
 mod summaries;

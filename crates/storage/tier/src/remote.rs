@@ -46,6 +46,8 @@ struct State {
     distrusted: SortedMap<TopicId, Duration>,
     /// The cluster's identity, if the store had it when it last answered.
     confirmed: Option<StoreId>,
+    /// After a recovery of the quorum: the partitions whose logs here have been compared with the bucket.
+    compared: SortedSet<(TopicId, PartitionIndex)>,
 }
 
 impl State {
@@ -121,6 +123,15 @@ impl Remote {
 
     pub fn set_confirmed_store(&self, id: Option<StoreId>) {
         self.state.write().confirmed = id;
+    }
+
+    /// Whether this broker's log of a partition has caught up with the bucket, after a recovery of the quorum.
+    pub fn is_compared(&self, key: (TopicId, PartitionIndex)) -> bool {
+        self.state.read().compared.contains(&key)
+    }
+
+    pub fn set_compared(&self, key: (TopicId, PartitionIndex)) {
+        self.state.write().compared.insert(key);
     }
 
     /// Returns the last segments that this cluster has uploaded to at most `count_max` partitions; `None` until all

@@ -7,6 +7,7 @@ pub mod authorizer;
 pub mod balance;
 mod committed;
 pub mod credentials;
+pub mod deletions;
 pub mod facts;
 pub mod group;
 pub mod health;

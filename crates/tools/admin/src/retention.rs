@@ -6,9 +6,9 @@
 use std::fmt;
 
 use chronik_config::{Layers, TopicConfig};
-use chronik_types::{ErrorCode, SortedMap};
+use chronik_types::SortedMap;
 
-use crate::text::{counted, joined, named, size};
+use crate::text::{counted, named, size};
 use crate::{At, Changes, Client, Error, Owner, Setting, Source, Topic, by_topic, sizes, tier};
 
 /// The keys that decide which records a topic keeps.
@@ -24,8 +24,6 @@ pub struct Loss {
     /// What they hold, and how much of it is beyond the new limits.
     held: Amount,
     expiring: Amount,
-    /// Those of them that have records beyond the new limits.
-    overdue: Vec<String>,
     /// The topics that become compacted, and what they hold.
     compacted: Vec<String>,
     compactable: Amount,
@@ -108,44 +106,6 @@ impl Loss {
         Ok(loss)
     }
 
-    /// Says what retention and compaction would delete at once when they resume after a pause, if anything.
-    ///
-    /// # Errors
-    /// The cluster does not answer.
-    pub fn of_resuming(client: &mut Client) -> Result<Option<String>, Error> {
-        let topics = client.retry(Client::all_topics)?;
-        let names: Vec<&str> = topics.iter().filter(|one| !one.is_internal).map(|one| &*one.name).collect();
-        let mut loss = Loss::default();
-        let mut limited = SortedMap::<_, Vec<_>>::new();
-        for (name, values) in names.iter().zip(client.topic_values(&names, &KEYS)?) {
-            let Ok(values) = values else {
-                loss.unknown.push((*name).to_owned());
-                continue;
-            };
-            let config = TopicConfig::resolve(&values, &Layers::none());
-            let [ms, bytes] = [config.retention_ms, config.retention_bytes]
-                .map(|limit| limit.filter(|_| config.cleanup_delete));
-            limited.entry(Stricter { ms, bytes, compacts: config.cleanup_compact }).or_default().push(*name);
-        }
-        loss.add_all(client, limited);
-        // A client cannot tell whether it has seen every topic, even with all rights on the cluster.
-        let has_acls = match client.acls() {
-            Err(Error::Refused { code: ErrorCode::SecurityDisabled, .. }) => false,
-            acls => !acls?.is_empty(),
-        };
-        if has_acls {
-            loss.unknown.push("any topics that ACLs hide from you (a super user sees all)".to_owned());
-        }
-        let sentences = [
-            (&loss.overdue, format!("Retention may then delete about {} of", loss.expiring)),
-            (&loss.compacted, "Compaction then keeps only the last record of each key in".to_owned()),
-            (&loss.unknown, "It could not be measured what retention deletes of".to_owned()),
-        ];
-        let sentences = sentences.iter().filter(|(topics, _)| !topics.is_empty());
-        let text = joined(sentences.map(|(topics, words)| format!("{words} {}.", topics.join(", "))), " ");
-        Ok(Some(text).filter(|text| !text.is_empty()))
-    }
-
     fn add_all(&mut self, client: &mut Client, mut affected: SortedMap<Stricter, Vec<&str>>) {
         affected.remove(&Stricter::default());
         for (stricter, names) in affected {
@@ -204,7 +164,6 @@ impl Loss {
             }
             let shortens = stricter.ms.or(stricter.bytes).is_some();
             self.shortened.extend(shortens.then(|| topic.name.clone()));
-            self.overdue.extend(amounts.iter().any(|(_, old)| old.records > 0).then(|| topic.name.clone()));
             self.compacted.extend(stricter.compacts.then(|| topic.name.clone()));
             for (held, expiring) in amounts {
                 self.expiring.add(expiring);

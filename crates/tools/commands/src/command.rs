@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 
+use crate::why;
 use crate::{
     Printer, acl, apply, cluster, completions, config, consume, debug, doctor, group, health, kafka_script,
     metadata, mirror, produce, quota, recover, schedule, schema, strimzi, table, tier, top, topic,
@@ -53,6 +54,8 @@ pub enum Command {
     /// Show records that were truncated because the leader, or a mirror's source, did not have them; print them,
     /// write them to a topic, or delete them
     Recover(recover::Arguments),
+    /// Show what has deleted the records of a topic, and when
+    Why(why::Arguments),
     /// Add, list and delete SCRAM users
     User(user::Arguments),
     /// List, set and delete quotas of users, clients and addresses
@@ -95,6 +98,7 @@ impl Command {
             Command::Debug(arguments) => debug::run(arguments, printer),
             Command::Metadata(arguments) => metadata::run(arguments, printer),
             Command::Recover(arguments) => recover::run(arguments, printer),
+            Command::Why(arguments) => why::run(arguments, printer),
             Command::User(arguments) => user::run(arguments, printer),
             Command::Quota(arguments) => quota::run(arguments, printer),
             Command::Config(arguments) => config::run(arguments, printer),

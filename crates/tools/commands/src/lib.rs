@@ -40,6 +40,7 @@ pub mod top;
 pub mod topic;
 pub mod transaction;
 pub mod user;
+mod why;
 
 pub use command::Command;
 pub use output::print::Printer;

@@ -193,6 +193,7 @@ impl BrokerCore {
             coordinators: Arc::clone(&engine),
             unserved,
             unstable: Default::default(),
+            recent_deletions: Default::default(),
             reconcile,
             readers: remote.as_ref().map(|remote| remote_reads::readers(&cluster, remote)),
             remote,

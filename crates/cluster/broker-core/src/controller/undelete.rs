@@ -88,7 +88,7 @@ pub(crate) async fn expire(cluster: Arc<Cluster>) {
                 || env.elapsed().saturating_sub(noticed) >= Duration::from_millis(kept_ms)
         };
         let expired: Vec<_> = known.iter().filter(|(_, times)| is_over(**times)).map(|(id, _)| *id).collect();
-        if !expired.is_empty() && cluster.quorum.is_controlling() && !cluster.image().state.is_recovering() {
+        if !expired.is_empty() && cluster.quorum.is_controlling() {
             // After a failure, the next round or the next controller tries again.
             let _ = cluster.ask(ForgetKeptTopics::Expired(expired)).await;
         }

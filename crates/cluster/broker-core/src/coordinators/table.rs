@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use chronik_calls::deletion::Pending;
 use chronik_coordinator::engine::{self, Engine};
 use chronik_coordinator::group::Groups;
 use chronik_coordinator::share_state::ShareStates;
@@ -22,10 +23,26 @@ struct Row {
     topic: CoordinatorTopic,
     add: fn(&mut Engine, &'static str),
     start: fn(&Arc<Coordinators>),
+    ask_shards: fn(&Coordinators, &mut Pending),
 }
 
 const fn row<C: Hosted>() -> Row {
-    Row { topic: C::TOPIC, add: Engine::add::<C>, start: engine::start::<C, Coordinators> }
+    Row {
+        topic: C::TOPIC,
+        add: Engine::add::<C>,
+        start: engine::start::<C, Coordinators>,
+        ask_shards: ask_shards::<C>,
+    }
+}
+
+/// Adds what a coordinator's shards would delete. Blocks.
+fn ask_shards<C: Hosted>(coordinators: &Coordinators, pending: &mut Pending) {
+    for shard in coordinators.engine.shards::<C>().all() {
+        match shard.pending_deletions(coordinators) {
+            Some(deletions) => pending.add(deletions),
+            None => pending.unknown.push(format!("it is loading {}", shard.partition().name)),
+        }
+    }
 }
 
 /// Creates the engine with all coordinators. They do not run before [`Service::start`].
@@ -48,6 +65,18 @@ impl Coordinators {
 impl Service for Coordinators {
     fn stop(&self) -> BoxFuture<'_, ()> {
         Box::pin(self.engine.stop())
+    }
+
+    fn pending_deletions(self: Arc<Self>) -> BoxFuture<'static, Pending> {
+        let here = Arc::clone(&self);
+        let ask = move || {
+            let mut pending = Pending::default();
+            for row in COORDINATORS {
+                (row.ask_shards)(&here, &mut pending);
+            }
+            pending
+        };
+        Box::pin(async move { self.cluster.run_maintenance(ask).await })
     }
 
     fn metrics(&self) -> Page {

@@ -73,9 +73,11 @@ impl Lifecycle {
         let is_later = |(topic, index, _): &Located<'_>| Some((topic.id, *index)) > *last;
         let later = self.leaderless(image).skip_while(|it| !is_later(it));
         let earlier = self.leaderless(image).take_while(|it| !is_later(it));
-        // The election of a recovery waits for a log that may yet be opened.
+        // The election of a recovery waits for a log that may yet be opened, or may yet get records from the bucket.
         let is_awaited = |(topic, index, it): &Located<'_>| {
-            it.rare.awaits_recovery && self.replicas.unserved.has_closed_log((topic.id, *index))
+            let key = (topic.id, *index);
+            it.rare.awaits_recovery
+                && (self.replicas.unserved.has_closed_log(key) || self.replicas.awaits_bucket(key))
         };
         let report = |(topic, index, registered): Located<'_>| {
             let partition = self.replicas.partitions.get(topic.id, index);

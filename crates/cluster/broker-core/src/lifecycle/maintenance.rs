@@ -33,6 +33,8 @@ const REOPEN_INTERVAL: Duration = Duration::from_secs(1);
 const DIR_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const DIR_CHECKS_PER_WRITE: u32 = 15;
 
+/// The interval between the rounds that date new deletions, and so the precision of their times.
+const HISTORY_INTERVAL_MS: u64 = 1_000;
 /// The interval between checks for long-running transactions.
 const TRANSACTIONS_INTERVAL_MS: u64 = 1_000;
 /// A transaction counts as late when it is open this much longer than the maximum transaction timeout
@@ -60,6 +62,7 @@ pub(crate) fn start(lifecycle: &Arc<Lifecycle>) {
         |replicas| replicas.checkpoints.write(),
     );
     every(replicas, |_| TRANSACTIONS_INTERVAL_MS, measure_transactions);
+    every(replicas, |_| HISTORY_INTERVAL_MS, |replicas| replicas.keep_history(false));
     tick_journals(replicas);
     replicas.cleaner.start();
     reopen(replicas);
@@ -119,9 +122,6 @@ fn tick_journals(replicas: &Arc<Replicas>) {
 
 fn retention(replicas: &Arc<Replicas>) {
     measure_set_aside(replicas);
-    if replicas.cluster.config.load().maintenance.is_recovering {
-        return;
-    }
     let mut blocked = BlockedRetention::new();
     let mut unchecked = Vec::new();
     if !replicas.cluster.clocks.is_trusted(&*replicas.cluster.env) {
@@ -175,20 +175,18 @@ fn measure_set_aside(replicas: &Replicas) {
 }
 
 fn remove_expired(replicas: &Replicas, partition: &Arc<Partition>, now: Millis) -> Result<(), LogError> {
-    let expired = partition.with_log(|log, high_watermark| {
-        log.expire_local(now, high_watermark)?;
-        let tiered_start = log.is_tiered().then(|| log.start_offset());
-        Ok::<_, LogError>(log.expired_below(now, high_watermark)?.map(|below| (below, tiered_start)))
-    });
-    let Some((below, tiered_start)) = expired.transpose()?.flatten() else { return Ok(()) };
+    partition.expire(now)?;
+    let removable = partition
+        .with_log(|log, _| Some((log.removable_below()?, log.is_tiered().then(|| log.start_offset()))));
+    let Some((below, tiered_start)) = removable.flatten() else { return Ok(()) };
     if tiered_start.is_some() {
         persist_starts(std::slice::from_ref(partition));
     }
     partition.leave_journal(below);
-    let removal = partition.with_log(|log, high_watermark| {
+    let removal = partition.with_log(|log, _| {
         // A tiered log's files do not show its start, so none goes for a start that is not durable.
         let is_durable = tiered_start == Some(log.start_offset()) && !partition.dir().is_unusable();
-        if log.is_tiered() && !is_durable { Ok(None) } else { log.apply_retention(now, high_watermark) }
+        if log.is_tiered() && !is_durable { Ok(None) } else { log.remove_below_start() }
     });
     if let Some(job) = removal.transpose()?.flatten() {
         tracing::debug!(partition = %partition.name, segments = job.segments().len(), "retention removes segments");

@@ -10,6 +10,7 @@ use chronik_log::LogError;
 use chronik_replica::dirs::Dir;
 use chronik_runtime::blocking;
 use chronik_runtime::env::Urgency;
+use chronik_types::permit::Permit;
 use chronik_types::{SortedSet, TopicPartition};
 use uuid::Uuid;
 
@@ -18,14 +19,14 @@ use super::reconcile::Reconcile;
 /// The logs of one directory that are deleted together.
 #[derive(Default)]
 pub(crate) struct PendingDeletion {
-    pub(super) names: SortedSet<TopicPartition>,
+    names: SortedSet<TopicPartition>,
     /// The size of those that were open.
     pub(super) bytes: u64,
 }
 
 impl Reconcile {
     /// Queues a log that is not open for deletion.
-    pub(super) fn delete_files(&mut self, at: usize, name: &TopicPartition) {
+    pub(super) fn delete_files(&mut self, at: usize, name: &TopicPartition, _: &Permit) {
         self.pending_deletions.entry(at).or_default().names.insert(name.clone());
     }
 

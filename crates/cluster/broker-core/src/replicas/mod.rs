@@ -8,6 +8,7 @@ pub(crate) mod damage;
 mod deletion;
 pub(crate) mod found;
 pub(crate) mod full_disk;
+mod history;
 pub(crate) mod kept;
 mod load;
 pub mod moves;
@@ -84,6 +85,7 @@ pub struct Replicas {
     pub(crate) unserved: Arc<UnservedReplicas>,
     /// The partitions led here whose last stable offset has stood still for some seconds, the longest first.
     pub unstable: Mutex<Vec<TopicPartition>>,
+    pub(crate) recent_deletions: Mutex<history::RecentDeletions>,
     pub(crate) reconcile: Arc<Critical<Reconcile>>,
     /// Both are set if the broker has an object store.
     pub remote: Option<Arc<Remote>>,
@@ -94,6 +96,15 @@ impl Replicas {
     /// Returns the directories that hold partitions, which excludes a dedicated metadata directory.
     pub fn broker_dirs(&self) -> impl Iterator<Item = &Dir> {
         self.dirs.iter().take(self.cluster.options.log_dirs.len())
+    }
+
+    /// Whether a tiered replica here has yet to be compared with the bucket, given that its quorum was recovered.
+    pub fn awaits_bucket(&self, key @ (id, index): (TopicId, PartitionIndex)) -> bool {
+        self.remote.as_ref().is_some_and(|remote| !remote.is_compared(key))
+            && self
+                .partitions
+                .get(id, index)
+                .is_some_and(|partition| partition.settings().topic.remote_storage)
     }
 
     /// Returns the ids of the cordoned directories, or `None` if the controller has them or cannot store them.

@@ -10,6 +10,7 @@ use chronik_replica::partition::Partition;
 use chronik_replica::removal::remove_later;
 use chronik_tier::Lineage;
 use chronik_types::Millis;
+use chronik_types::permit::Reason;
 
 use super::Replicas;
 
@@ -42,9 +43,13 @@ pub(crate) fn offload(
             Some(Offload::Due(base)) => base,
             other => return Ok(other),
         };
+        let first = partition.with_log(|log, _| log.first_segment()).unwrap_or_default();
+        let Some(permit) = partition.permit(Reason::LocalRetention, first) else {
+            return Ok(Some(Offload::NotDue(None)));
+        };
         partition.leave_journal(base.next());
         let removal =
-            partition.with_log(|log, high_watermark| log.offload(now, high_watermark, covered(log)));
+            partition.with_log(|log, high_watermark| log.offload(now, high_watermark, covered(log), &permit));
         let Some(job) = removal.transpose()?.flatten() else { return Ok(Some(Offload::AwaitsUpload)) };
         job.make_durable()?;
         remove_later(&replicas.cluster.env, &replicas.cluster.tasks, partition, job);

@@ -29,6 +29,7 @@ use chronik_runtime::health::Health;
 use chronik_runtime::metrics::Metrics;
 use chronik_runtime::tasks::Tasks;
 use chronik_tier::Remote;
+use chronik_types::permit::{Deletion, Permit, Reason};
 use chronik_types::{
     LeaderEpoch, NodeId, Offset, PartitionIndex, SortedMap, SortedSet, TopicId, TopicPartition,
 };
@@ -295,8 +296,7 @@ impl Reconcile {
         assert!(self.has_begun, "no partition is opened before the node has caught up with the metadata");
         let Some(registered) = topic.partition(index) else { return };
         if !registered.replicas.contains(&self.node) {
-            self.keep_if_recovering(image, topic, index);
-            return self.remove(topic.id, &topic.name, index);
+            return self.remove_reassigned(topic, index);
         }
         self.check_tiered(image, topic, index);
         let existing = self.partitions.get(topic.id, index);
@@ -435,7 +435,12 @@ impl Reconcile {
         }
         let metrics = Arc::clone(&self.metrics);
         let data = Arc::clone(&dir.data);
+        let is_tiered = log.is_tiered();
+        let local_start = log.local_start_offset();
         let partition = Partition::new(name, topic.id, data, metrics, log, high_watermark, settings);
+        if !is_tiered {
+            partition.trim(Reason::TieringDisabled, local_start);
+        }
         self.partitions.insert(index, Arc::clone(&partition));
         self.unserved.remove((topic.id, index));
         self.resume_move(&partition);
@@ -588,8 +593,9 @@ impl Reconcile {
         self.settings.swap_remove(&id);
         self.coordinators.topic_deleted(id, name);
         self.remote.iter().for_each(|remote| remote.forget_topic(id));
+        let permit = self.metrics.deletions.require(Deletion::of_topic(Reason::TopicDeleted, name, id));
         for &index in topic.iter().flat_map(|topic| topic.partitions.keys()) {
-            self.remove(id, name, index);
+            self.remove(id, name, index, Some(&permit));
         }
     }
 
@@ -609,22 +615,44 @@ impl Reconcile {
         Some(at)
     }
 
-    fn remove(&mut self, id: TopicId, name: &Arc<str>, index: PartitionIndex) {
+    /// Removes this broker's replica of a partition that the image does not assign to it, if there is one.
+    fn remove_reassigned(&mut self, topic: &Topic, index: PartitionIndex) {
+        let has_log =
+            self.partitions.get(topic.id, index).is_some() || self.unopened.contains_key(&(topic.id, index));
+        let permit = if has_log { self.permit(Reason::Reassigned, &topic.name, topic.id) } else { None };
+        self.remove(topic.id, &topic.name, index, permit.as_ref());
+    }
+
+    /// Asks for the permit to delete logs of a topic as a whole.
+    pub(super) fn permit(&self, reason: Reason, topic: &Arc<str>, id: TopicId) -> Option<Permit> {
+        let trust = self.image.as_ref().map(|image| image.state.trust()).unwrap_or_default();
+        self.metrics.deletions.permit(trust, Deletion::of_topic(reason, topic, id))
+    }
+
+    /// Closes a replica. Its log is deleted if there is a permit, and otherwise set aside.
+    fn remove(&mut self, id: TopicId, topic: &Arc<str>, index: PartitionIndex, permit: Option<&Permit>) {
         assert!(self.has_begun, "no log is removed before the node has caught up with the metadata");
         self.unserved.remove((id, index));
+        let name = TopicPartition { topic: topic.clone(), partition: index };
         if let Some(Unopened { found, .. }) = self.unopened.swap_remove(&(id, index)) {
-            self.delete_files(found.dir, &TopicPartition { topic: name.clone(), partition: index });
+            self.delete_or_set_aside(&name, id, found.dir, permit);
             self.dirs[found.dir].recovered();
         }
         self.discard_futures((id, index));
         self.markers.remove(&self.dirs, (id, index));
-        let bytes = self.partitions.get(id, index).and_then(|it| it.view()).map_or(0, |view| view.bytes);
+        let partition = self.partitions.get(id, index);
+        let bytes = partition.as_ref().and_then(|it| it.view()).map_or(0, |view| view.bytes);
+        if let Some(partition) = partition.filter(|_| permit.is_none())
+            && let Err(error) = partition.close_cleanly()
+        {
+            partition.dir().failed(&error);
+        }
         let open = self.close_partition(id, index);
         self.dirs.iter().for_each(|dir| dir.data.bounds.forget(id, index));
         let Some(at) = open else { return };
-        let name = TopicPartition { topic: name.clone(), partition: index };
-        let pending = self.pending_deletions.entry(at).or_default();
-        pending.names.insert(name);
-        pending.bytes += bytes;
+        self.delete_or_set_aside(&name, id, at, permit);
+        if let Some(pending) = self.pending_deletions.get_mut(&at).filter(|_| permit.is_some()) {
+            pending.bytes += bytes;
+        }
     }
 }

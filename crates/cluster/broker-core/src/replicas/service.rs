@@ -4,10 +4,14 @@
 use std::sync::Arc;
 
 use chronik_calls::DescribeStorage;
+use chronik_calls::ListDeletions;
+use chronik_calls::deletion::{Extent, Pending};
 use chronik_replica::closing;
 use chronik_replica::schedule::{Next, Work};
 use chronik_runtime::metrics::Page;
 use chronik_runtime::usage::DirUsage;
+use chronik_types::acl::ResourceType;
+use chronik_types::permit::{Deletion, Reason};
 use futures_util::future::BoxFuture;
 
 use super::replication::{self, stalls};
@@ -28,6 +32,20 @@ impl Service for Replicas {
         super::kept::add_handlers(&self, handlers);
         handlers
             .add(&self, |replicas, _, DescribeStorage {}| async move { Ok(replicas.describe_problems()) });
+        handlers.add(&self, |replicas, caller, ListDeletions { topic }| async move {
+            let here = Arc::clone(&replicas);
+            let mut history = replicas.cluster.run_maintenance(move || here.deletions_of(&topic)).await;
+            history.retain(|(_, entry)| match &entry.extent {
+                Extent::Group(group) => caller.lists(ResourceType::Group, None, group),
+                _ => true,
+            });
+            Ok(history)
+        });
+    }
+
+    fn pending_deletions(self: Arc<Self>) -> BoxFuture<'static, Pending> {
+        let here = Arc::clone(&self);
+        Box::pin(async move { self.cluster.run_maintenance(move || here.ask_logs()).await })
     }
 
     fn metrics(&self) -> Page {
@@ -60,6 +78,31 @@ impl Replicas {
         replication::start(self);
         moves::start(self);
         load::start(self);
+    }
+
+    /// Returns what retention and compaction are going to take of the users' logs here, and the deleted topics whose
+    /// time is over. Blocks.
+    fn ask_logs(&self) -> Pending {
+        let now = self.cluster.env.now();
+        let mut pending = Pending::default();
+        let all = self.partitions.all();
+        for partition in all.iter().filter(|it| self.cluster.internal_topic(&it.name.topic).is_none()) {
+            match partition.pending_deletions(now) {
+                Ok(deletions) => pending.add(deletions),
+                Err(error) => pending.unknown.push(format!("{} cannot be read: {error}", partition.name)),
+            }
+        }
+        pending
+            .unknown
+            .extend(self.unserved().iter().map(|(name, _)| format!("its log of {name} is not open")));
+        let image = self.cluster.image();
+        let kept_ms = self.cluster.config().undelete.kept_ms;
+        pending.add(image.state.kept_ids().filter_map(|id| {
+            let kept = image.state.kept_topic(id)?;
+            let is_over = kept.deleted_at.0.saturating_add_unsigned(kept_ms.max(kept.kept_ms)) <= now.0;
+            is_over.then(|| Deletion::of_topic(Reason::KeptTime, &kept.name.into(), id))
+        }));
+        pending
     }
 
     /// Describes any problem with the node's disks or network.

@@ -9,10 +9,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use chronik_log::KeptFolder;
-use chronik_metadata::cluster::{PartitionKey, Topic};
-use chronik_metadata::image::MetadataImage;
+use chronik_metadata::cluster::PartitionKey;
 use chronik_quorum::history::Position;
-use chronik_types::{PartitionIndex, TopicId, TopicPartition};
+use chronik_types::permit::{Permit, Reason};
+use chronik_types::{TopicId, TopicPartition};
 use uuid::Uuid;
 
 use super::Replicas;
@@ -56,17 +56,17 @@ impl Reconcile {
     pub(super) fn discard_log(&mut self, name: &TopicPartition, id: TopicId, at: usize) {
         self.dirs[at].recovered();
         self.dirs[at].data.bounds.forget(id, name.partition);
-        if !self.is_obsolete(id, at) {
-            return self.set_aside(name, id, at);
+        let is_known = self.image.as_ref().is_some_and(|image| image.state.topic(id).is_some());
+        let reason = if is_known { Reason::Reassigned } else { Reason::UnknownTopic };
+        let permit = if self.is_obsolete(id, at) { self.permit(reason, &name.topic, id) } else { None };
+        if permit.is_some() {
+            tracing::info!(partition = %name, topic_id = %id, "removing the log of a partition that is no longer on this broker");
         }
-        tracing::info!(partition = %name, topic_id = %id, "removing the log of a partition that is no longer on this broker");
-        self.delete_files(at, name);
+        self.delete_or_set_aside(name, id, at, permit.as_ref());
     }
 
     fn is_obsolete(&self, id: TopicId, at: usize) -> bool {
-        let Some(image) = self.image.as_ref().filter(|image| !image.state.is_recovering()) else {
-            return false;
-        };
+        let Some(image) = &self.image else { return false };
         match Position::of_directory(&self.dirs[at].data.bounds) {
             Some(position) => self.history.has_passed(position, image.end),
             // Kafka or an earlier release has used the directory last.
@@ -77,23 +77,17 @@ impl Reconcile {
         }
     }
 
-    /// Sets a replica aside that leaves this broker before a recovery is confirmed. It may have records that it had to
-    /// truncate.
-    pub(super) fn keep_if_recovering(&mut self, image: &MetadataImage, topic: &Topic, index: PartitionIndex) {
-        if self.partitions.get(topic.id, index).is_some()
-            && image.state.is_recovering()
-            && let Some(closed) = self.sync_and_close(topic, index)
-        {
-            self.set_aside(
-                &TopicPartition { topic: topic.name.clone(), partition: index },
-                topic.id,
-                closed.dir,
-            );
+    /// Deletes a closed log. Without a permit it is renamed, and stays until an operator deletes it.
+    pub(super) fn delete_or_set_aside(
+        &mut self,
+        name: &TopicPartition,
+        id: TopicId,
+        at: usize,
+        permit: Option<&Permit>,
+    ) {
+        if let Some(permit) = permit {
+            return self.delete_files(at, name, permit);
         }
-    }
-
-    /// Renames a closed log, so that it stays until an operator deletes it.
-    fn set_aside(&self, name: &TopicPartition, id: TopicId, at: usize) {
         let dir = &self.dirs[at];
         dir.entries.lock().remove(name);
         match dir.log_dir.set_stray(name, Uuid::from_u128(self.env.random())) {

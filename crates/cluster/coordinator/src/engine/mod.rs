@@ -25,6 +25,7 @@ use chronik_metadata::image::MetadataImage;
 use chronik_replica::partition::Partition;
 use chronik_runtime::env::Env;
 use chronik_runtime::pending_reply::{PendingReply, Responder};
+use chronik_types::permit::Deletion;
 use chronik_types::{ErrorCode, Millis, Name, PartitionIndex, SortedSet, TopicId};
 
 use crate::ledger::{Ledger, Log};
@@ -112,6 +113,10 @@ pub trait Coordinator: Send + Sized + 'static {
     fn handle(&mut self, at: &EventContext<'_>, request: Self::Request, token: Token<Self>);
     /// Handles the deletion of topics.
     fn topics_deleted(&mut self, _topics: &[(TopicId, Name)]) {}
+    /// Returns the state of groups that its timers would delete now.
+    fn pending_deletions(&self, _at: &EventContext<'_>) -> Vec<Deletion> {
+        Vec::new()
+    }
     /// Fires the timers that are due.
     fn tick(&mut self, at: &EventContext<'_>);
     /// Returns the earliest timer deadline, on the monotonic clock.

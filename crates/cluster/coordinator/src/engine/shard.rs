@@ -21,6 +21,7 @@ use chronik_runtime::owner::Party;
 use chronik_runtime::panics::{self, Panic};
 use chronik_runtime::pending_reply::{PendingReply, Responder};
 use chronik_runtime::tasks::Tasks;
+use chronik_types::permit::Deletion;
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, Name, Offset, TopicId};
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
@@ -384,6 +385,12 @@ impl<C: Coordinator> Shard<C> {
         panics::catch_in(&*self.env, || inspect(&serving.coordinator)).ok()
     }
 
+    /// Returns what the coordinator would delete if it had the permits, or `None` if it does not serve.
+    pub fn pending_deletions(&self, broker: &impl Broker) -> Option<Vec<Deletion>> {
+        let image = broker.image();
+        self.inspect(|coordinator| coordinator.pending_deletions(&at(broker, &image)))
+    }
+
     /// Queues a topic deletion, which is passed to the coordinator as soon as it can write.
     pub(super) fn topic_deleted(&self, id: TopicId, name: Name) {
         self.deleted.lock().push((id, name));
@@ -493,6 +500,9 @@ impl<C: Coordinator> Shard<C> {
             Ok(wants_sync) => {
                 if serving.coordinator.ledger().take_too_large() {
                     *self.too_large_at.lock() = Some(now);
+                }
+                for permit in serving.coordinator.ledger().take_permits() {
+                    self.partition.deletions().note(&permit);
                 }
                 serving.timeouts.expire(at.clock);
                 let due = serving.next_deadline();

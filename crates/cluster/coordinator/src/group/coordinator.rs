@@ -5,6 +5,7 @@ use std::sync::Arc;
 use chronik_config::{BrokerConfig, GroupConfig};
 use chronik_replica::partition::Partition;
 use chronik_runtime::pending_reply::Responder;
+use chronik_types::permit::Deletion;
 use chronik_types::{ErrorCode, Millis, Name, SortedSet, TopicId};
 
 use super::{
@@ -115,6 +116,10 @@ impl Coordinator for Groups {
 
     fn topics_deleted(&mut self, topics: &[(TopicId, Name)]) {
         self.topics_deleted(topics);
+    }
+
+    fn pending_deletions(&self, at: &EventContext<'_>) -> Vec<Deletion> {
+        self.pending_expiries(at)
     }
 
     fn tick(&mut self, at: &EventContext<'_>) {

@@ -33,10 +33,8 @@ impl Context<'_> {
             Call::Initialize(call) => self.initialize(call),
             Call::Read(call) => self.read(*call),
             Call::Write(call) => self.write(call),
-            Call::Delete(_) => {
-                self.check_exists()?;
-                Ok((self.stored.map(|_| Change::Snapshot(self.key.clone(), None)), DONE))
-            }
+            // The shard writes the tombstone, with its permit.
+            Call::Delete(_) => self.check_exists().map(|()| (None, DONE)),
             Call::Summarize(_) => self.summarize(),
         }
     }

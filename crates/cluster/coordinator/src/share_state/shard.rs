@@ -2,8 +2,9 @@
 //! the log short.
 
 use chronik_config::{BrokerConfig, ShareStateConfig};
+use chronik_types::permit::{Deletion, Extent, Reason, Trust};
 use chronik_types::share::SharePartitionKey;
-use chronik_types::{ErrorCode, Millis, Name, Offset, PartitionIndex, SortedSet, TopicId};
+use chronik_types::{ErrorCode, Millis, Name, Offset, PartitionIndex, SortedMap, SortedSet, TopicId};
 
 use super::decide::Context;
 use super::state::{Change, ShareState, Snapshot, bytes_max};
@@ -42,14 +43,24 @@ impl ShareStates {
         self.state().partitions.values().map(|stored| stored.at).min().unwrap_or(self.ledger.end())
     }
 
-    /// Writes a tombstone for each share partition of the topics for which `is_deleted` holds. Each is an append of
-    /// its own, so that the engine can fill its batches.
-    fn delete(&mut self, is_deleted: impl Fn(TopicId) -> bool) {
-        let keys: Vec<_> =
-            self.state().partitions.keys().filter(|key| is_deleted(key.topic)).cloned().collect();
-        for key in keys {
-            self.ledger.write(&[Change::Snapshot(key, None)], None);
+    /// Writes a tombstone for each share partition of the topics that have a name by `deleted`, as far as that is
+    /// permitted. Each is an append of its own, so that the engine can fill its batches.
+    fn delete(&mut self, trust: Trust, reason: Reason, deleted: impl Fn(TopicId) -> Option<Name>) {
+        let keys = self.state().partitions.keys().filter_map(|key| Some((key, deleted(key.topic)?)));
+        let tombstones: Vec<_> =
+            keys.flat_map(|(key, topic)| self.tombstone(trust, reason, key, topic)).collect();
+        for tombstone in tombstones {
+            self.ledger.write(&[tombstone], None);
         }
+    }
+
+    /// Returns the record that deletes a share partition, or none without a permit.
+    fn tombstone(&self, trust: Trust, reason: Reason, key: &SharePartitionKey, topic: Name) -> Vec<Change> {
+        self.ledger.permitted(
+            trust,
+            deletion(reason, key, topic),
+            std::iter::once(Change::Snapshot(key.clone(), None)),
+        )
     }
 
     /// Writes the cold snapshots again, so that they do not hold back the log start offset. That is done only if it
@@ -148,6 +159,12 @@ impl Coordinator for ShareStates {
             return self.handle(at, StateRequest { call, ..request }, token);
         }
         match context.decide(&request.call) {
+            Ok((_, reply)) if matches!(request.call, Call::Delete(_)) && context.stored.is_some() => {
+                let topic =
+                    at.view.topic_by_id(request.key.topic).map(|topic| topic.name).unwrap_or_default();
+                let tombstone = self.tombstone(Trust::default(), Reason::OffsetsDeleted, &request.key, topic);
+                self.ledger.write(&tombstone, Some((token, Ok(reply))));
+            }
             Ok((change, reply)) => self.ledger.write(change.as_slice(), Some((token, Ok(reply)))),
             Err(code) => {
                 if code == ErrorCode::UnknownServerError {
@@ -160,16 +177,22 @@ impl Coordinator for ShareStates {
 
     fn topics_deleted(&mut self, topics: &[(TopicId, Name)]) {
         if !topics.is_empty() {
-            let deleted: SortedSet<TopicId> = topics.iter().map(|(id, _)| *id).collect();
-            self.delete(|topic| deleted.contains(&topic));
+            let deleted: SortedMap<TopicId, Name> = topics.iter().cloned().collect();
+            self.delete(Trust::default(), Reason::TopicDeleted, |topic| deleted.get(&topic).cloned());
         }
+    }
+
+    fn pending_deletions(&self, at: &EventContext<'_>) -> Vec<Deletion> {
+        let unknown = self.state().partitions.keys().filter(|key| at.view.topic_by_id(key.topic).is_none());
+        unknown.map(|key| deletion(Reason::UnknownTopic, key, Name::default())).collect()
     }
 
     fn tick(&mut self, at: &EventContext<'_>) {
         if self.next_cold_snapshots <= at.clock {
             self.next_cold_snapshots = Millis(at.clock.0 + self.options.cold_snapshot_interval_ms);
             // These topics were deleted while the partition had no coordinator, or their tombstones were refused.
-            self.delete(|topic| at.view.topic_by_id(topic).is_none());
+            let unknown = |topic| at.view.topic_by_id(topic).is_none().then(Name::default);
+            self.delete(at.view.trust(), Reason::UnknownTopic, unknown);
             self.snapshot_cold(at.now);
         }
         if self.next_prune <= at.clock {
@@ -205,4 +228,8 @@ impl Coordinator for ShareStates {
     fn resign(self) -> Vec<Token<Self>> {
         self.ledger.resign()
     }
+}
+
+fn deletion(reason: Reason, key: &SharePartitionKey, topic: Name) -> Deletion {
+    Deletion { reason, topic, topic_id: key.topic, extent: Extent::Group(key.group.clone()) }
 }

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use chronik_config::{BrokerConfig, Layers};
 use chronik_runtime::pending_reply::{PendingReply, Responder};
+use chronik_types::permit::Trust;
 use chronik_types::share::DeliveryState::{Acknowledged, Archived, Archiving, Available};
 use chronik_types::share::{DeliveryState, SharePartitionKey, StateBatch};
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, Name, Offset, PartitionIndex, SortedSet, TopicId};
@@ -19,6 +20,10 @@ const INTERVAL_MS: i64 = 300_000;
 struct Partitions(usize);
 
 impl View for Partitions {
+    fn trust(&self) -> Trust {
+        Trust::FULL
+    }
+
     fn version(&self) -> i64 {
         0
     }

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 use chronik_config::{BrokerConfig, Layers, NoOverrides, TransactionConfig};
+use chronik_types::permit::Trust;
 use chronik_types::{
     ErrorCode, LeaderEpoch, Millis, Offset, PartitionIndex, ProducerEpoch, ProducerId, TopicId,
 };
@@ -17,6 +18,10 @@ use crate::view::{EventContext, TopicView, View};
 struct Level(i16);
 
 impl View for Level {
+    fn trust(&self) -> Trust {
+        Trust::FULL
+    }
+
     fn version(&self) -> i64 {
         0
     }

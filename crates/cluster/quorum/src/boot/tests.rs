@@ -13,6 +13,7 @@ use chronik_metadata::cluster::ClusterOptions;
 use chronik_metadata::records::ConfigRecord;
 use chronik_raft::{DirectoryId, Endpoints, SnapshotContext, VoterSet};
 use chronik_records::batch::{BatchBuilder, verify};
+use chronik_types::permit::Permit;
 use chronik_types::{Millis, NodeId};
 use uuid::Uuid;
 
@@ -197,7 +198,7 @@ fn damage_that_the_snapshot_covers_stops_nothing() {
     let Booted { mut log, .. } = booted;
     zero(&disk, 0);
     append(&mut log, 3, large());
-    log.truncate_to(Offset(10), NOW).unwrap();
+    log.truncate_to(Offset(10), NOW, &Permit::for_own_log()).unwrap();
 }
 
 #[test]

@@ -5,8 +5,10 @@
 
 use std::time::Duration;
 
+use chronik_log::Log;
 use chronik_log::{AppendError, EpochEnd};
 use chronik_records::batch::Verified;
+use chronik_types::permit::Reason;
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset, PartitionEpoch};
 
 use super::nearest::Demand;
@@ -118,7 +120,11 @@ impl Partition {
             && let State { log: Some(log), high_watermark, .. } = &mut *state
             && *high_watermark < log.end_offset()
         {
-            let _ = log.truncate_to(*high_watermark, Millis(0));
+            let _ = log.truncate_to(
+                *high_watermark,
+                Millis(0),
+                &self.require(Reason::Diverged, *high_watermark..log.end_offset()),
+            );
         }
         true
     }
@@ -211,16 +217,11 @@ impl Partition {
             }
         }
         state.advance();
-        if let Some(log) = &mut state.log
-            && fetched.log_start > log.start_offset()
+        if let Some(before) = state.log.as_ref().map(Log::start_offset)
+            && fetched.log_start > before
         {
-            let before = log.start_offset();
-            if log.delete_records(fetched.log_start.min(state.high_watermark)) {
+            if self.trim_locked(state, Reason::LeaderStart, fetched.log_start.min(state.high_watermark)) {
                 state.rare.durable_start.get_or_insert(before);
-                assert!(
-                    log.start_offset() <= state.high_watermark,
-                    "a follower only deletes committed records"
-                );
             }
             state.notify_watches(PartitionEvent::Changed);
         }

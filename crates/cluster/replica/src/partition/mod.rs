@@ -12,6 +12,7 @@ mod abort;
 mod acknowledge;
 mod caught_up;
 mod changes;
+mod deleting;
 mod follower;
 mod gauges;
 mod initial_copy;
@@ -39,6 +40,7 @@ use std::sync::Arc;
 use arc_swap::{ArcSwap, Guard};
 use chronik_log::{AppendError, Bounds, Log, LogBounds, LogError};
 use chronik_runtime::metrics::{Metrics, Traffic};
+use chronik_types::permit::Reason;
 use chronik_types::{
     ErrorCode, LeaderEpoch, Millis, Offset, PartitionEpoch, PartitionIndex, Sparse, TopicId, TopicPartition,
 };
@@ -255,17 +257,19 @@ impl Partition {
         // The log may have moved meanwhile.
         self.dir().prepare_for(&settings);
         if let Some(log) = &mut state.log {
-            let before = log.start_offset();
             log.reconfigure(Arc::clone(&settings.log));
-            let start = log.start_offset();
-            if start > before {
-                state.high_watermark = state.high_watermark.max(start);
+            let before = log.start_offset();
+            let local_start = log.local_start_offset();
+            if !log.is_tiered() && self.trim_locked(&mut state, Reason::TieringDisabled, local_start) {
                 state.rare.durable_start.get_or_insert(before);
-                state.notify_watches(PartitionEvent::Changed);
             }
         }
         if let Some(copy) = state.rare.get_mut().and_then(|rare| rare.second_copy.as_mut()) {
             copy.log.reconfigure(Arc::clone(&settings.log));
+            if !copy.log.is_tiered() {
+                let remote = copy.log.start_offset()..copy.log.local_start_offset();
+                copy.log.delete_records(remote.end, &self.require(Reason::CopiedAgain, remote));
+            }
         }
         state.settings = settings;
         // If `flush.messages` is no longer 1, records that were waiting for a sync may now be committed.

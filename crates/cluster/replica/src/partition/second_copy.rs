@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use chronik_log::{AppendError, Log, LogError, WriteBack};
 use chronik_runtime::wait::Wait;
+use chronik_types::permit::Reason;
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, Offset};
 use uuid::Uuid;
 
@@ -110,7 +111,10 @@ impl Partition {
             }
             copy.log.append_as_follower(records, now).map_err(|error| self.copy_failed(error))?;
         }
-        copy.log.delete_records(fetched.log_start);
+        if copy.log.start_offset() < fetched.log_start {
+            let permit = self.require(Reason::CopiedAgain, copy.log.start_offset()..fetched.log_start);
+            copy.log.delete_records(fetched.log_start, &permit);
+        }
         copy.is_whole = copy.log.end_offset() >= fetched.high_watermark.max(old.end_offset());
         state.rare.second_copy = Some(copy);
         Ok(())
@@ -147,7 +151,8 @@ impl Partition {
             return Ok(false);
         }
         let start = log.start_offset();
-        log.replace_with(&mut copy.log, &self.name, copy.unique)?;
+        let permit = self.require(Reason::CopiedAgain, start..log.end_offset());
+        log.replace_with(&mut copy.log, &self.name, copy.unique, &permit)?;
         chronik_types::mark!(LogReplaced);
         if log.start_offset() > start {
             state.rare.durable_start.get_or_insert(start);

@@ -25,6 +25,7 @@ use chronik_runtime::env::{
     Blocking, Connecting, ConnectionError, Destination, Env, OwnedTask, Stage, Task, Urgency,
 };
 use chronik_runtime::wait::Wait;
+use chronik_types::permit::Permit;
 use chronik_types::{BrokerEpoch, PartitionIndex};
 use uuid::Uuid;
 
@@ -416,7 +417,7 @@ fn records_are_deleted_when_every_live_replica_has_deleted_them() {
     append(&leader, &["a", "b"], true).unwrap();
     leader.sync(&at_once());
     fetch(&leader, 2, 0, 2, 0).unwrap();
-    leader.with_log(|log, _| log.delete_records(Offset(2)));
+    leader.with_log(|log, _| log.delete_records(Offset(2), &Permit::for_own_log()));
     let wait = Wait::new();
     leader.await_deletion(Offset(2), &wait).unwrap();
     assert_eq!(wait.outcome(), None);

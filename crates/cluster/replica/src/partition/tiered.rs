@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use chronik_log::{Bounds, LogError, RemotePart, SegmentExport, SegmentIndexes};
+use chronik_types::permit::Reason;
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, Offset};
 
 use super::{Partition, Role, State, persist_starts};
@@ -40,18 +41,22 @@ impl Partition {
         Ok(indexes)
     }
 
-    /// Durably raises the log start offset to `to`, or to the high watermark if that is lower. Returns the start.
-    /// Blocks.
+    /// Durably raises the log start offset to each of `starts` whose reason is permitted, but not above the high
+    /// watermark. Returns the start. Blocks.
     ///
     /// # Errors
     /// As [`Partition::check_leads`]; `KAFKA_STORAGE_ERROR`.
-    pub fn raise_start(self: &Arc<Self>, epoch: LeaderEpoch, to: Offset) -> Result<Offset, ErrorCode> {
+    pub fn raise_start(
+        self: &Arc<Self>,
+        epoch: LeaderEpoch,
+        starts: &[(Reason, Offset)],
+    ) -> Result<Offset, ErrorCode> {
         let start = {
             let mut state = self.open_state()?;
             state.leading(epoch)?;
-            let to = to.min(state.high_watermark);
-            if state.log.as_mut().is_some_and(|log| log.delete_records(to)) {
-                state.notify_watches(PartitionEvent::Changed);
+            let high_watermark = state.high_watermark;
+            for &(reason, to) in starts {
+                self.trim_locked(&mut state, reason, to.min(high_watermark));
             }
             self.note_bounds(&state);
             state.offsets()?.log_start
@@ -83,12 +88,13 @@ impl Partition {
         let mut state = self.state.lock();
         let state = &mut *state;
         let mut end = end;
+        let permit = || self.require(Reason::CopiedAgain, remote.start..remote.end);
         if let (Some(old), Some(rare)) = (&state.log, state.rare.get_mut())
             && let Some(copy) = rare.second_copy.as_mut().filter(|_| state.leader_epoch == epoch)
         {
             if remote.end < old.end_offset() {
                 let may = copy.log.end_offset() == end && copy.log.can_start_behind(remote);
-                let done = if may { copy.log.start_behind(remote, now) } else { Ok(()) };
+                let done = if may { copy.log.start_behind(remote, now, &permit()) } else { Ok(()) };
                 return done.map(|()| may).inspect_err(|error| self.dir().failed(error));
             }
             // The store has all of the old log, so that one can skip, and needs no second copy.
@@ -99,7 +105,7 @@ impl Partition {
         let dir = self.dir();
         let bounds = Bounds { start: remote.start, end: Offset::ZERO };
         let lowered = dir.bounds.lower(self.topic_id, self.name.partition, bounds);
-        let done = lowered.and_then(|()| log.start_behind(remote, now));
+        let done = lowered.and_then(|()| log.start_behind(remote, now, &permit()));
         if let Role::Leader(leading) = &mut state.role {
             log.assign_epoch(epoch);
             state.high_watermark = state.high_watermark.clamp(log.start_offset(), log.end_offset());

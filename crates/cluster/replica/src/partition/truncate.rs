@@ -10,6 +10,7 @@ use std::fmt::Write;
 use chronik_config::Writer;
 use chronik_log::{AppendError, Flush, Log, LogError, TruncatedFile, Truncation};
 use chronik_records::batch::Verified;
+use chronik_types::permit::{Permit, Reason};
 use chronik_types::{LeaderEpoch, Millis, NodeId, Offset};
 
 use super::{Partition, State};
@@ -64,6 +65,14 @@ impl State {
 }
 
 impl Partition {
+    /// Asks for the permit for a truncation. Returns `None` also if this replica copies no other log in that epoch.
+    pub fn permit_truncation(&self, pending: &PendingTruncation) -> Option<Permit> {
+        let state = self.state.lock();
+        let end = state.log.as_ref().filter(|_| state.copies_in(pending.epoch))?.end_offset();
+        let reason = if state.leads_mirror() { Reason::MirrorDiverged } else { Reason::Diverged };
+        self.deletions().permit(state.settings.topic.trust, self.deletion(reason, pending.to..end))
+    }
+
     /// Saves the batches that the truncation will remove, and caps the recovery point at the truncation offset. Writes
     /// nothing if there are none, or if this broker is not a follower in that epoch. Blocks.
     ///
@@ -138,6 +147,7 @@ impl Partition {
         pending: &PendingTruncation,
         is_kept: bool,
         now: Millis,
+        permit: &Permit,
     ) -> Result<Option<Flush>, LogError> {
         let (cut, high_watermark) = {
             let mut state = self.state.lock();
@@ -150,7 +160,7 @@ impl Partition {
             if is_mirror && (!is_kept || pending.to.max(log.start_offset()) < log.local_start_offset()) {
                 return Ok(None);
             }
-            let cut = log.begin_truncation(pending.to, now);
+            let cut = log.begin_truncation(pending.to, now, permit);
             let high_watermark = state.high_watermark;
             state.high_watermark = high_watermark.min(log.end_offset());
             state.forget_progress();
@@ -244,13 +254,15 @@ impl Partition {
         let follows = state.following(epoch).is_some();
         let Some(log) = state.log.as_mut().filter(|_| follows) else { return Ok(()) };
         let base = first_batches.map_or(start, Verified::first_offset);
-        log.truncate_fully_and_start_at(base, now)?;
+        let reason = if log.end_offset() <= start { Reason::LeaderStart } else { Reason::CopiedAgain };
+        let permit = self.require(reason, log.start_offset()..log.end_offset());
+        log.truncate_fully_and_start_at(base, now, &permit)?;
         (state.high_watermark, state.dirty_bytes, state.rare.durable_start) = (base, 0, None);
         if let Some(batches) = first_batches {
             let appended = log.append_as_follower(batches, now);
             // Sync even after an error, since some batches may have been appended.
             log.sync().inspect_err(|error| state.is_sync_owed = error.is_disk_full())?;
-            log.delete_records(start);
+            log.delete_records(start, &permit);
             state.high_watermark = log.start_offset();
             appended?;
         }

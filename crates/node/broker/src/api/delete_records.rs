@@ -13,6 +13,7 @@ use chronik_replica::partition::{Partition, persist_starts};
 use chronik_runtime::blocking;
 use chronik_runtime::wait::{Wait, WaitOrDeadline};
 use chronik_types::acl::{Operation, ResourceType};
+use chronik_types::permit::Reason;
 use chronik_types::{ErrorCode, Offset, PartitionIndex};
 use chronik_wire::messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
@@ -139,10 +140,8 @@ fn delete(
         }
         offset => Offset(offset),
     };
-    let start = partition.with_log(|log, _| {
-        log.delete_records(to);
-        log.start_offset()
-    });
+    partition.trim(Reason::DeleteRecords, to);
+    let start = partition.with_log(|log, _| log.start_offset());
     let start = start.ok_or(ErrorCode::NotLeaderOrFollower)?;
     Ok((partition, start))
 }

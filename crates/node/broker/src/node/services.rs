@@ -7,6 +7,8 @@ use std::sync::Arc;
 use chronik_broker_core::calls::Handlers;
 use chronik_broker_core::controller::{alter_mirror, balance, recovery, stored_state, undelete, user_groups};
 use chronik_broker_core::{BrokerCore, Service};
+use chronik_calls::ListPendingDeletions;
+use chronik_calls::deletion::Pending;
 use chronik_mirror_service::Mirrors;
 use chronik_registry_service::Registry;
 use chronik_schedule_service::Schedules;
@@ -70,6 +72,15 @@ impl Services {
         if let Some(registry) = &registry {
             crate::context::registry::add_handler(registry, &mut handlers);
         }
+        handlers.add(&Arc::new(all.clone()), |all, _, ListPendingDeletions {}| async move {
+            let mut pending = Pending::default();
+            for service in all.iter() {
+                let Pending { deletions, unknown } = Arc::clone(service).pending_deletions().await;
+                pending.deletions.extend(deletions);
+                pending.unknown.extend(unknown);
+            }
+            Ok(pending)
+        });
         for service in &all {
             Arc::clone(service).calls(&mut handlers);
         }

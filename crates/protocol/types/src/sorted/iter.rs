@@ -52,6 +52,7 @@ macro_rules! iterator {
             $(pub(super) $len: usize,)?
         }
 
+        #[allow(clippy::question_mark, reason = "without optimization `?` is two calls")]
         impl<$($a,)? K, V> Iterator for $name<$($a,)? K, V> {
             type Item = $item;
 
@@ -71,6 +72,7 @@ macro_rules! iterator {
             })?
         }
 
+        #[allow(clippy::question_mark, reason = "as above")]
         impl<$($a,)? K, V> DoubleEndedIterator for $name<$($a,)? K, V> {
             fn next_back(&mut self) -> Option<$item> {
                 let Some($entry) = self.chain.next_back() else { return None };

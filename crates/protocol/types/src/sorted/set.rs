@@ -91,7 +91,10 @@ impl<T: Ord> SortedSet<T> {
         range: impl RangeBounds<T>,
         mut is_chosen: impl FnMut(&T) -> bool,
     ) -> std::vec::IntoIter<T> {
-        Vec::from_iter(self.0.extract_if(range, |item, ()| is_chosen(item)).map(|(item, ())| item))
+        self.0
+            .extract_if(range, |item, ()| is_chosen(item))
+            .map(|(item, ())| item)
+            .collect::<Vec<_>>()
             .into_iter()
     }
 

@@ -20,6 +20,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use chronik_broker_core::replicas::replication::Key;
+use chronik_calls::deletion::Pending;
 use chronik_client::route::Leader;
 use chronik_config::{MirrorConfig, MirrorState, MirroredTopic};
 use chronik_metadata::cluster::Topic;
@@ -28,6 +29,7 @@ use chronik_replica::partition::{Partition, persist_starts};
 use chronik_runtime::backoff::Backoff;
 use chronik_runtime::blocking;
 use chronik_runtime::wait::{Wait, unless};
+use chronik_types::permit::Reason;
 use chronik_types::{LeaderEpoch, Millis, Offset, PartitionMap, SortedMap, SortedSet, TopicId};
 use futures_util::StreamExt;
 use futures_util::future::{BoxFuture, select};
@@ -282,6 +284,28 @@ impl Copies {
         }
     }
 
+    /// Adds the records that the copies here would delete to agree with their source.
+    pub(crate) fn add_pending_deletions(&self, config: &MirrorConfig, pending: &mut Pending) {
+        for copy in self.copies.values() {
+            let Assigned { partition, of, .. } = &copy.assigned;
+            let Ok(offsets) = partition.offsets() else { continue };
+            let start = copy.start.max(copy.followed_start(config)).min(offsets.log_end);
+            let is_answered = matches!(copy.step, Step::Fetching { is_answered: true, .. });
+            if of.state == MirrorState::Recovering {
+                pending.add([partition.deletion(Reason::MirrorDiverged, offsets.log_start..offsets.log_end)]);
+            } else if offsets.log_start < start {
+                pending.add([partition.deletion(Reason::MirrorStart, offsets.log_start..start)]);
+            } else if !is_answered && of.state.copies() && config.follows_log_start(of) {
+                let topic = &partition.name.topic;
+                pending.unknown.push(format!(
+                    "the mirror {} does not know where its source's {topic} starts",
+                    config.name
+                ));
+            }
+        }
+        pending.unknown.dedup();
+    }
+
     /// Whether a partition is being copied, and has not failed.
     pub(crate) fn is_healthy(&self, key: Key) -> bool {
         self.copies.get(&key).is_some_and(|copy| copy.failure.is_none())
@@ -493,16 +517,20 @@ impl Copies {
             let Assigned { partition, epoch, .. } = &copy.assigned;
             let followed = copy.followed_start(config);
             let has_table = partition.settings().topic.has_table;
-            let raise = |log: &mut chronik_log::Log, committed: Offset| {
+            let bounds = |log: &mut chronik_log::Log, committed: Offset| {
                 // The source's retention must not outrun the topic's table here.
                 let needed = if has_table { log.needed_from() } else { followed };
-                let has_risen = log.delete_records(needed.min(followed).max(copy.start).min(committed));
-                (has_risen, log.start_offset() < log.end_offset().min(copy.start.max(followed)))
+                (
+                    needed.min(followed).max(copy.start).min(committed),
+                    log.end_offset().min(copy.start.max(followed)),
+                )
             };
-            let outcome = partition.check_leads(*epoch).ok().and_then(|()| partition.with_log(raise));
-            let (has_risen, is_pending) = outcome.unwrap_or_default();
-            raised.extend(has_risen.then(|| Arc::clone(partition)));
-            is_pending
+            let bounds = partition.check_leads(*epoch).ok().and_then(|()| partition.with_log(bounds));
+            let Some((to, goal)) = bounds else { return false };
+            if partition.trim(Reason::MirrorStart, to) {
+                raised.push(Arc::clone(partition));
+            }
+            partition.offsets().is_ok_and(|offsets| offsets.log_start < goal)
         });
         if !raised.is_empty() {
             let persisted = blocking::run(mirror.env(), move || persist_starts(&raised));

@@ -10,6 +10,7 @@ use chronik_client::route::Routed;
 use chronik_config::TopicConfig;
 use chronik_log::{OffsetMap, RemoteCleaning, Staging};
 use chronik_tier::{Lineage, PartitionId, SegmentId, SegmentState, Segments, Span, rewrite};
+use chronik_types::permit::Reason;
 use chronik_types::{LeaderEpoch, Millis, Offset, SortedSet};
 
 use super::stream::Blocking;
@@ -74,10 +75,13 @@ impl Job {
         );
         let now = tiering.cluster.clocks.now(tiering.env());
         let dirty = first_dirty..cleanable[cleanable.len() - 1].end;
+        let Some(permit) = self.partition.permit(Reason::Compaction, lineage.start..dirty.end) else {
+            return Ok(());
+        };
         let delay_ms = i64::try_from(tiering.setting(|tier| tier.replace_delay_ms)).unwrap_or(i64::MAX);
         let (cleaning, local_start) = self
             .with_log(move |log, _| {
-                Ok((log.begin_remote_cleaning(dirty, map, now, delay_ms), log.local_start_offset()))
+                Ok((log.begin_remote_cleaning(dirty, map, now, delay_ms, &permit), log.local_start_offset()))
             })
             .await?;
         // The aborted transactions of offsets that are neither local nor among the spans would be missed.

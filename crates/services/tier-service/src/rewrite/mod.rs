@@ -13,6 +13,7 @@ use chronik_tier::bucket::{Content, Error, OpenSegment};
 use chronik_tier::rewrite::{self, Merge, MergeLimits};
 use chronik_tier::{RemoteSegment, SegmentId, Segments, Span};
 use chronik_types::Millis;
+use chronik_types::permit::Reason;
 
 use self::stream::Blocking;
 use super::job::Job;
@@ -49,7 +50,7 @@ impl Job {
                 _ => due.push(Arc::clone(segment)),
             }
         }
-        self.delete(&due).await?;
+        self.tiering.delete(Reason::Obsolete, &due).await?;
         let topic = &settings.topic;
         if topic.remote_copy_disabled || !self.may_upload() {
             return Ok(());

@@ -230,8 +230,9 @@ fn committed(groups: &Groups, tiered_id: impl Fn(&str) -> Option<TopicId>) -> re
 impl Tiering {
     /// Returns the name under which this cluster saves; `None` if it saves nothing, or not yet.
     fn saving_name(&self) -> Option<String> {
-        let is_due =
-            self.setting(|tier| tier.save_interval_ms > 0) && self.remote.confirmed_store().is_some();
+        let is_due = self.setting(|tier| tier.save_interval_ms > 0)
+            && self.remote.confirmed_store().is_some()
+            && self.owns_bucket();
         let topic = self.metadata_topic().filter(|_| is_due)?;
         Some(format!("{}.{topic}", self.cluster.cluster_id))
     }

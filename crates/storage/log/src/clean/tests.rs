@@ -5,11 +5,13 @@ mod staging;
 
 use std::path::Path;
 
+use chronik_types::permit::Permit;
 use chronik_types::{LeaderEpoch, ProducerEpoch, ProducerId, TopicId};
 
 use super::*;
 use crate::disk::Disk;
 use crate::disk::memory::MemoryDisk;
+use crate::retention::Retention;
 use crate::{Log, LogToClean, Open};
 use chronik_records::batch::{BatchBuilder, BatchIter, Compression, NewRecord, Origin, Records};
 
@@ -65,7 +67,12 @@ fn log_to_clean(log: &mut Log, now: i64) -> LogToClean {
 
 fn begin(log: &mut Log, now: i64, keys: usize) -> Option<Cleaning> {
     let log_to_clean = log_to_clean(log, now);
-    log.begin_cleaning(&log_to_clean, OffsetMap::new((keys + 2) * 24, 0.95, 1), Millis(now))
+    log.begin_cleaning(
+        &log_to_clean,
+        OffsetMap::new((keys + 2) * 24, 0.95, 1),
+        Millis(now),
+        &Permit::for_own_log(),
+    )
 }
 
 fn clean(log: &mut Log, now: i64, keys: usize) -> Offset {
@@ -98,7 +105,7 @@ fn a_cleaning_keeps_no_removed_segment_open() {
     log.swap_in(cleaned).unwrap().unwrap().run().unwrap();
     assert_eq!(disk.deleted_open_files(), []);
     assert!(!cleaning.has_lost_input());
-    log.delete_records(Offset(2));
+    log.delete_records(Offset(2), &Permit::for_own_log());
     log.apply_retention(Millis(0), log.end_offset()).unwrap().unwrap().run().unwrap();
     assert!(cleaning.has_lost_input());
 }
@@ -308,7 +315,7 @@ fn a_log_that_was_cut_in_the_meantime_is_not_touched() {
             break cleaned;
         }
     };
-    log.truncate_to(Offset(2), Millis(2)).unwrap();
+    log.truncate_to(Offset(2), Millis(2), &Permit::for_own_log()).unwrap();
     put(&mut log, 2, &[("b", Some("1"))]);
     seal(&mut log, 2);
     log.swap_in(cleaned).unwrap().expect_err("it does not fit any more").discard().unwrap();

@@ -9,6 +9,7 @@ mod threads;
 
 use std::io::ErrorKind;
 
+use chronik_types::permit::Permit;
 use chronik_types::{BrokerEpoch, LeaderEpoch, Millis, Offset, PartitionIndex, TopicId, TopicPartition};
 use uuid::Uuid;
 
@@ -16,6 +17,7 @@ use super::*;
 use crate::disk::memory::{Failure, Fault, MemoryDisk, Operation};
 use crate::disk::policy::Policy;
 use crate::disk::{Disk, Mode};
+use crate::retention::Retention;
 use crate::{Folder, Found, Log, LogDir, OnDamage, Open};
 use chronik_records::batch::{BatchBuilder, Compression, NewRecord, Origin};
 
@@ -146,7 +148,7 @@ fn what_was_truncated_or_deleted_does_not_come_back() {
     survives(1, |_, _, mut log| {
         append(&mut log, 10);
         let late = log.begin_sync().unwrap();
-        log.truncate_to(Offset(1), Millis(0)).unwrap();
+        log.truncate_to(Offset(1), Millis(0), &Permit::for_own_log()).unwrap();
         log.finish_sync(late.run()).unwrap();
     });
     survives(0, |_, dir, _| drop(dir.mark_deleted(&TopicPartition::new("t", 0), Uuid::nil()).unwrap()));
@@ -202,7 +204,7 @@ fn it_keeps_no_deleted_file_open() {
     let (dir, mut log) = three_records(&disk);
     log.roll(Millis(0)).unwrap();
     assert!(!write(&mut log, 10) && write(&mut log, 10));
-    log.delete_records(Offset(3));
+    log.delete_records(Offset(3), &Permit::for_own_log());
     log.apply_retention(Millis(0), Offset(3)).unwrap().unwrap().run().unwrap();
     assert_eq!(disk.deleted_open_files(), []);
     drop(log);
@@ -358,7 +360,7 @@ fn a_truncation_leaves_the_other_logs_in_the_journal() {
             assert!(write(other, 10));
         }
         let before = disk.counts().syncs;
-        log.truncate_to(Offset(1), Millis(0)).unwrap();
+        log.truncate_to(Offset(1), Millis(0), &Permit::for_own_log()).unwrap();
         let syncs = disk.counts().syncs - before;
         assert!(syncs < 10, "{syncs} syncs");
         // It takes the place of a cancelled entry, and has the same length.
@@ -385,7 +387,7 @@ fn a_cancellation_spares_later_entries_and_later_segments() {
 fn a_lost_cancellation_does_not_bring_stale_batches_back() {
     let disk = MemoryDisk::new(1);
     let (_, mut log) = three_records(&disk);
-    log.truncate_to(Offset(1), Millis(0)).unwrap();
+    log.truncate_to(Offset(1), Millis(0), &Permit::for_own_log()).unwrap();
     assert!(!write(&mut log, 11));
     let segment = disk.content(Path::new(SEGMENT)).unwrap();
     drop(log);

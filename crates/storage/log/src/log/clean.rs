@@ -9,6 +9,7 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use chronik_types::permit::Permit;
 use chronik_types::{Millis, Offset, SortedMap};
 
 use super::retention::mark_deleted;
@@ -123,7 +124,13 @@ impl Log {
 
     /// Creates a compaction job for the given range, using the empty `map`. Does no I/O. Returns `None` if the log is
     /// offline or has nothing to clean.
-    pub fn begin_cleaning(&self, log_to_clean: &LogToClean, map: OffsetMap, now: Millis) -> Option<Cleaning> {
+    pub fn begin_cleaning(
+        &self,
+        log_to_clean: &LogToClean,
+        map: OffsetMap,
+        now: Millis,
+        _: &Permit,
+    ) -> Option<Cleaning> {
         let upper = log_to_clean.first_uncleanable;
         let count = self.segments.partition_point(|segment| segment.base() < upper);
         if self.sync.poisoned || log_to_clean.cleanable_bytes == 0 || count >= self.segments.len() {
@@ -163,6 +170,7 @@ impl Log {
         map: OffsetMap,
         now: Millis,
         delay_ms: i64,
+        _: &Permit,
     ) -> RemoteCleaning {
         let mut rules = self.rules(dirty.end, now);
         rules.delete_retention_ms = rules.delete_retention_ms.saturating_add(delay_ms);

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use chronik_types::permit::Permit;
 use chronik_types::{LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId};
 
 use super::tests::opening;
@@ -70,7 +71,7 @@ fn memory_holds_a_bounded_tail_through_truncation_restart_and_roll() {
         assert_answers(&log);
     }
     let stale = log.aborted_transactions(Offset(1000), Offset(1010));
-    log.truncate_to(Offset(300), Millis(0)).unwrap();
+    log.truncate_to(Offset(300), Millis(0), &Permit::for_own_log()).unwrap();
     assert_eq!(stale.run().unwrap_err().kind(), std::io::ErrorKind::Interrupted);
     assert_answers(&log);
     abort_until(&mut log, 2000);

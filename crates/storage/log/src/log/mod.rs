@@ -227,13 +227,9 @@ impl Log {
     }
 
     /// Replaces the options, as when a topic's configuration changes. Takes effect with the next call.
-    ///
-    /// Switching tiering off deletes the remote part, so the start rises to the local start.
+    /// After switching tiering off, the caller raises the start to the local start.
     pub fn reconfigure(&mut self, options: Arc<LogOptions>) {
         self.options = options;
-        if !self.is_tiered() {
-            self.delete_records(self.local_start_offset());
-        }
     }
 
     /// The leader epochs, each with its first offset. Records before the first entry have no known epoch.

@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use chronik_types::Name;
+use chronik_types::permit::{Deletion, Permit, Reason};
 use chronik_types::{Offset, TopicId};
 
 use super::checkpoint::{CheckpointState, EPOCHS};
@@ -164,7 +166,8 @@ impl Log {
         // The start stays, since the store still has what was uploaded.
         let remote =
             RemotePart { start: self.start, end: until, epochs: Vec::new(), producer_snapshot: Bytes::new() };
-        self.start_behind(&remote, open.now)
+        let permit = Permit::require(Deletion::of_topic(Reason::Damaged, &Name::default(), self.topic_id));
+        self.start_behind(&remote, open.now, &permit)
     }
 
     /// Compares `partition.metadata` with the topic id, and writes it if it is not there.

@@ -9,6 +9,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use chronik_types::permit::Permit;
 use chronik_types::{Millis, Offset, TopicPartition};
 use uuid::Uuid;
 
@@ -78,6 +79,7 @@ impl Log {
         copy: &mut Log,
         name: &TopicPartition,
         unique: Uuid,
+        permit: &Permit,
     ) -> Result<(), LogError> {
         assert!(self.can_be_replaced(), "a log is replaced only while no job works on its files");
         assert!(
@@ -102,7 +104,7 @@ impl Log {
         self.journal = old.journal.take();
         self.generation = old.generation + 1;
         self.rare = RareOffsets { cleaned_to: None, ..*old.rare }.into();
-        self.delete_records(old.start);
+        self.delete_records(old.start, permit);
         self.assert_offsets();
         Ok(())
     }

@@ -1,13 +1,15 @@
-//! Retention: deletes whole segments from the front of the log if they are too old, exceed the size limit, or lie below
-//! the log start offset (`UnifiedLog.deleteOldSegments`).
+//! Retention (`UnifiedLog.deleteOldSegments`), in two steps. With a permit, the log start offset rises past the segments
+//! that are too old or exceed the size limit. Then the segments below the start are removed.
 //!
-//! A tiered log loses only the segments below its start here, and the caller first makes that start durable: after a
-//! crash, a lower one would claim that the deleted records are in the object store.
+//! The caller makes the start of a tiered log durable in between: after a crash, a lower one would claim that the deleted
+//! records are in the object store.
 
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use chronik_types::permit::{Permit, Reason};
 use chronik_types::{Millis, Offset};
 
 use super::small_files::verified_max_timestamp;
@@ -158,7 +160,7 @@ impl Log {
         Ok((age_ms > self.options.retention_ms).then_some((block, age_ms)))
     }
 
-    /// Returns when time alone next gives [`Log::apply_retention`] or [`Log::retention_block`] something to do, or `None`
+    /// Returns when time alone next gives [`Log::expired`] or [`Log::retention_block`] something to do, or `None`
     /// if it never does. Segments go from the front, so only the first one counts.
     ///
     /// # Errors
@@ -188,64 +190,67 @@ impl Log {
         Ok(Some(Millis(since.0.saturating_add(self.options.retention_ms).saturating_add(1))))
     }
 
-    /// Returns an offset above the base offsets of the segments that [`Log::apply_retention`] would delete and of no
-    /// others, or `None` if it would delete none.
+    /// Returns the records that [`Reason::RetentionTime`] or [`Reason::RetentionSize`] takes, in whole segments that end
+    /// at or below `bound`. The range is empty if only an active segment of deleted records has expired. Returns `None`
+    /// while some records are only remote: those expire first, and may be younger.
     ///
     /// # Errors
     /// The log is poisoned, or a segment cannot be read.
-    pub fn expired_below(&mut self, now: Millis, high_watermark: Offset) -> Result<Option<Offset>, LogError> {
-        self.refuse_if_poisoned()?;
-        let count = self.expired_segments(now, high_watermark, !self.is_tiered())?;
-        Ok(self.segments[..count].last().map(|segment| segment.base().next()))
-    }
-
-    /// Applies `retention.ms`, `retention.bytes` and the log start offset. Only segments entirely below
-    /// `high_watermark` are deleted. A fully expired active segment is deleted too and replaced by an empty one. May
-    /// raise the log start offset. Returns `None` if nothing was deleted.
-    ///
-    /// # Errors
-    /// The log is poisoned, or a segment cannot be read, rolled, released from the journal or renamed.
-    pub fn apply_retention(
+    pub fn expired(
         &mut self,
+        reason: Reason,
         now: Millis,
-        high_watermark: Offset,
-    ) -> Result<Option<RemovalJob>, LogError> {
+        bound: Offset,
+    ) -> Result<Option<Range<Offset>>, LogError> {
         self.refuse_if_poisoned()?;
-        let count = self.expired_segments(now, high_watermark, !self.is_tiered())?;
-        let count = self.roll_if_all_expire(count, now)?;
-        if count == 0 {
+        if !self.options.delete || (self.is_tiered() && self.recall_end().is_some()) {
             return Ok(None);
         }
-        self.leave_journal_below(self.segments[count - 1].base().next())?;
-        let mut job = RemovalJob::new(self.files.disk(), &self.dir);
-        let renamed = (0..count).try_for_each(|_| self.mark_first_deleted(&mut job));
-        let first = self.segments.first().map_or(self.end, |segment| segment.base());
-        assert!(
-            first <= high_watermark.max(self.start),
-            "retention never removes records above the high watermark"
-        );
-        self.raise_start(first);
-        // Files renamed before an error are deleted when the log is next opened.
-        renamed.map(|()| Some(job))
+        let limits = match reason {
+            Reason::RetentionTime => (u64::try_from(self.options.retention_ms).ok(), None),
+            Reason::RetentionSize => (None, u64::try_from(self.options.retention_bytes).ok()),
+            _ => (None, None),
+        };
+        let count = self.segments_beyond(now, limits, bound)?;
+        let end = self.segments.get(count).map_or(self.end, Segment::base);
+        Ok((count > self.segments_below_start()).then_some(self.start..end))
     }
 
-    /// Raises the start of a tiered log past the local segments that `retention.ms` or `retention.bytes` has expired,
-    /// whether or not they were uploaded. Does nothing to other logs, nor while some records are only remote: those
-    /// expire first, and may be younger.
+    /// Raises the log start offset to the `end` of what [`Log::expired`] has returned. An expired active segment is
+    /// replaced by an empty one.
     ///
     /// # Errors
-    /// The log is poisoned, or a segment cannot be read or rolled.
-    pub fn expire_local(&mut self, now: Millis, high_watermark: Offset) -> Result<(), LogError> {
-        if !self.is_tiered() || self.recall_end().is_some() {
-            return Ok(());
-        }
-        self.refuse_if_poisoned()?;
-        let count = self.expired_segments(now, high_watermark, true)?;
+    /// The segment cannot be rolled.
+    pub fn expire(&mut self, end: Offset, now: Millis, permit: &Permit) -> Result<(), LogError> {
+        let count = self.segments.partition_point(|segment| segment.base() < end);
         let count = self.roll_if_all_expire(count, now)?;
-        if count > 0 {
-            self.raise_start(self.segments[count].base());
-        }
+        self.delete_records(self.segments[count].base(), permit);
         Ok(())
+    }
+
+    /// Returns an offset above the base offsets of the segments that [`Log::remove_below_start`] would remove and of no
+    /// others, or `None` if it would remove none.
+    pub fn removable_below(&self) -> Option<Offset> {
+        self.segments[..self.segments_below_start()].last().map(|segment| segment.base().next())
+    }
+
+    /// Removes the segments that lie entirely below the log start offset. That needs no permit, since their records are
+    /// deleted already. Returns `None` if there are none.
+    ///
+    /// # Errors
+    /// The log is poisoned, or a segment cannot be released from the journal or renamed.
+    pub fn remove_below_start(&mut self) -> Result<Option<RemovalJob>, LogError> {
+        self.refuse_if_poisoned()?;
+        let Some(below) = self.removable_below() else { return Ok(None) };
+        self.leave_journal_below(below)?;
+        let mut job = RemovalJob::new(self.files.disk(), &self.dir);
+        // Files renamed before an error are deleted when the log is next opened.
+        (0..self.segments_below_start()).try_for_each(|_| self.mark_first_deleted(&mut job))?;
+        Ok(Some(job))
+    }
+
+    fn segments_below_start(&self) -> usize {
+        self.segments.partition_point(|segment| segment.base() <= self.start).saturating_sub(1)
     }
 
     /// Rolls if the `count` expired segments include the active one. Returns how many can be deleted now: a roll needs
@@ -270,28 +275,16 @@ impl Log {
         ms: Option<u64>,
         bytes: Option<u64>,
     ) -> Result<Offset, LogError> {
-        let count = self.segments_beyond(now, (ms, bytes), self.end, self.end)?;
+        let count = self.segments_beyond(now, (ms, bytes), self.end)?;
         Ok(self.segments.get(count).map_or(self.end, Segment::base))
     }
 
-    /// Returns how many segments at the front of the log must be deleted. Time and size count only `by_policy`.
-    fn expired_segments(
-        &mut self,
-        now: Millis,
-        high_watermark: Offset,
-        by_policy: bool,
-    ) -> Result<usize, LogError> {
-        let limit = |value: i64| u64::try_from(value).ok().filter(|_| by_policy && self.options.delete);
-        let limits = (limit(self.options.retention_ms), limit(self.options.retention_bytes));
-        self.segments_beyond(now, limits, high_watermark, self.retained_from())
-    }
-
+    /// Returns how many segments at the front lie below the start or beyond a limit, and end at or below `bound`.
     fn segments_beyond(
         &mut self,
         now: Millis,
         (ms_max, bytes_max): (Option<u64>, Option<u64>),
-        high_watermark: Offset,
-        retained_from: Offset,
+        bound: Offset,
     ) -> Result<usize, LogError> {
         let files = self.files.clone();
         let mut excess = bytes_max.map_or(0, |bytes| self.size_bytes().saturating_sub(bytes));
@@ -301,13 +294,10 @@ impl Log {
             let end = next.unwrap_or(self.end);
             let segment = &mut self.segments[at];
             let size = u64::from(segment.size);
-            if end > high_watermark || (next.is_none() && size == 0) {
+            if end > bound || (next.is_none() && size == 0) {
                 return Ok(at);
             }
             let below_start = next.is_some_and(|next| next <= start);
-            if end > retained_from && !below_start {
-                return Ok(at);
-            }
             let too_much = excess >= size && excess > 0;
             let mut too_old = false;
             if let Some(ms_max) = ms_max.filter(|_| !below_start && !too_much) {
@@ -332,16 +322,13 @@ impl Log {
     }
 
     /// Raises the log start offset to `to` (for DeleteRecords, or to follow the leader's); a lower `to` changes
-    /// nothing. Records below it can no longer be read, and [`Log::apply_retention`] removes their segments. The change
+    /// nothing. Records below it can no longer be read, and [`Log::remove_below_start`] removes their segments. The change
     /// is durable once the caller has checkpointed the start offsets ([`crate::LogDir::write_checkpoint`]).
     ///
     /// `to` is capped at the log end offset. On a leader, the caller must check it against the high watermark. Returns
     /// whether the log start offset changed.
-    pub fn delete_records(&mut self, to: Offset) -> bool {
-        self.raise_start(to.min(self.end))
-    }
-
-    fn raise_start(&mut self, to: Offset) -> bool {
+    pub fn delete_records(&mut self, to: Offset, _: &Permit) -> bool {
+        let to = to.min(self.end);
         if to <= self.start {
             return false;
         }

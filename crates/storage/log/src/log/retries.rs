@@ -57,6 +57,7 @@ impl Log {
 
 #[cfg(test)]
 mod tests {
+    use chronik_types::permit::Permit;
     use std::sync::Arc;
 
     use chronik_types::{ErrorCode, LeaderEpoch, Millis, ProducerEpoch};
@@ -141,7 +142,7 @@ mod tests {
                 [5, 6, 7, 8, 9].map(|sequence| send(&mut log, 0, sequence)),
                 [10, 12, 14, 16, 18].map(Ok)
             );
-            log.truncate_to(Offset(18), Millis(5)).unwrap();
+            log.truncate_to(Offset(18), Millis(5), &Permit::for_own_log()).unwrap();
             assert_eq!(send(&mut log, 1, 4), Ok(9));
 
             let before = disk.operations();

@@ -2,12 +2,15 @@
 
 use std::path::Path;
 
+use chronik_types::permit::Permit;
+use chronik_types::permit::Reason;
 use chronik_types::{ErrorCode, ProducerEpoch, ProducerId};
 
 use super::*;
 use crate::disk::memory::{Failure, Fault, MemoryDisk, Operation};
 use crate::disk::{Disk, Mode};
 use crate::error::AppendError;
+use crate::retention::Retention;
 use chronik_records::batch::{
     BatchBuilder, BatchIter, Codec, Compression, NewRecord, Origin, Validated, verify,
 };
@@ -263,10 +266,10 @@ fn a_log_is_truncated_even_without_free_file_descriptors() {
     let files = Arc::clone(&log.files);
     let open = |n: i32| files.open(Path::new(&format!("/held{n}")), Mode::Truncate);
     let held: Vec<_> = (0..).map_while(|n| open(n).ok()).collect();
-    log.truncate_to(Offset(8), Millis(0)).unwrap();
+    log.truncate_to(Offset(8), Millis(0), &Permit::for_own_log()).unwrap();
     assert!(!log.is_poisoned());
     assert_eq!((log.end_offset(), bases(&log)), (Offset(8), vec![0, 6]));
-    log.truncate_fully_and_start_at(Offset(30), Millis(0)).unwrap();
+    log.truncate_fully_and_start_at(Offset(30), Millis(0), &Permit::for_own_log()).unwrap();
     drop(held);
     assert_eq!(append(&mut log, 1, 5).first_offset, Offset(30));
 }
@@ -355,7 +358,7 @@ fn the_retention_deadline_is_the_first_moment_with_something_to_do() {
         let deadline = log.retention_deadline(Millis(500), committed).unwrap().unwrap();
         let mut has_work = |now| {
             let is_blocked = log.retention_block(Millis(now), committed).unwrap().is_some();
-            is_blocked || log.expired_below(Millis(now), committed).unwrap().is_some()
+            is_blocked || log.expired(Reason::RetentionTime, Millis(now), committed).unwrap().is_some()
         };
         let first = (500..20_000).find(|now| has_work(*now)).unwrap();
         // A record from the near future gets one look too early.
@@ -400,7 +403,7 @@ fn readers_can_continue_while_retention_and_truncation_remove_files() {
     assert_eq!(bases(&log), [6, 12, 18]);
     check(first, 0);
     let second = of(&log, 13);
-    log.truncate_to(Offset(8), Millis(0)).unwrap();
+    log.truncate_to(Offset(8), Millis(0), &Permit::for_own_log()).unwrap();
     check(second, 13);
 }
 
@@ -422,8 +425,8 @@ fn deleted_records_are_gone_and_their_segments_follow() {
     for _ in 0..10 {
         append(&mut log, 1, 5);
     }
-    assert!(log.delete_records(Offset(7)));
-    assert!(!log.delete_records(Offset(6)));
+    assert!(log.delete_records(Offset(7), &Permit::for_own_log()));
+    assert!(!log.delete_records(Offset(6), &Permit::for_own_log()));
     assert_eq!(log.start_offset(), Offset(7));
     log.apply_retention(Millis(0), Offset(10)).unwrap().unwrap().run().unwrap();
     assert_eq!(bases(&log), [6]);
@@ -499,13 +502,13 @@ fn truncation_takes_producers_and_epochs_back() {
         send(&mut log, n / 5, n);
     }
     assert!(send(&mut log, 1, 9).duplicate);
-    assert_eq!(log.truncate_to(Offset(10), Millis(0)).unwrap(), None);
-    let cut = log.truncate_to(Offset(4), Millis(0)).unwrap().unwrap();
+    assert_eq!(log.truncate_to(Offset(10), Millis(0), &Permit::for_own_log()).unwrap(), None);
+    let cut = log.truncate_to(Offset(4), Millis(0), &Permit::for_own_log()).unwrap().unwrap();
     assert_eq!((cut.from, cut.to), (Offset(4), Offset(10)));
     assert_eq!((log.end_offset(), log.durable_offset()), (Offset(4), Offset(0)));
     assert_eq!(log.latest_epoch(), Some(LeaderEpoch(0)));
     assert_eq!(send(&mut log, 2, 4).first_offset, Offset(4));
-    let all = log.truncate_fully_and_start_at(Offset(100), Millis(0)).unwrap();
+    let all = log.truncate_fully_and_start_at(Offset(100), Millis(0), &Permit::for_own_log()).unwrap();
     assert_eq!((all.from, all.to), (Offset(100), Offset(5)));
     assert_eq!(
         (log.start_offset(), log.end_offset(), log.producers().count()),
@@ -620,7 +623,7 @@ fn a_damaged_batch_that_recovery_or_a_truncation_has_not_checked_is_not_served()
         let (mut log, recovery) = open_with(&disk, options, 0, 5, is_truncated);
         assert_eq!(recovery.scanned_bytes, 0);
         if is_truncated {
-            log.truncate_to(Offset(4), Millis(5)).unwrap();
+            log.truncate_to(Offset(4), Millis(5), &Permit::for_own_log()).unwrap();
         }
         log.read(Offset(3), 1000, Offset(4), true).unwrap().load().unwrap_err();
     }

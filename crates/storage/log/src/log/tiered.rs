@@ -7,6 +7,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use chronik_types::permit::Permit;
 use chronik_types::{LeaderEpoch, Millis, Offset};
 
 use super::checkpoint::EPOCHS;
@@ -137,6 +138,7 @@ impl Log {
         now: Millis,
         high_watermark: Offset,
         covered: Offset,
+        _: &Permit,
     ) -> Result<Option<RemovalJob>, LogError> {
         let Offload::Due(base) = self.plan_offload(now, high_watermark, covered)? else { return Ok(None) };
         assert!(self.segments.len() > 1, "the active segment is never offloaded");
@@ -164,14 +166,19 @@ impl Log {
     ///
     /// # Errors
     /// `DiskFull`, after which the log may be such an empty one; `Io`, and the log is poisoned.
-    pub fn start_behind(&mut self, remote: &RemotePart, now: Millis) -> Result<(), LogError> {
+    pub fn start_behind(
+        &mut self,
+        remote: &RemotePart,
+        now: Millis,
+        permit: &Permit,
+    ) -> Result<(), LogError> {
         assert!(
             remote.is_valid() && self.can_start_behind(remote),
             "only a tiered log skips, and only forward"
         );
         self.refuse_if_poisoned()?;
         if !matches!(&self.segments[..], [only] if only.size == 0) {
-            self.truncate_fully_and_start_at(remote.start, now)?;
+            self.truncate_fully_and_start_at(remote.start, now, permit)?;
         }
         if self.segments.is_empty() {
             return Err(LogError::DiskFull { what: "create a segment in", path: self.dir.to_path_buf() });

@@ -7,6 +7,7 @@
 use std::io;
 use std::sync::Arc;
 
+use chronik_types::permit::Permit;
 use chronik_types::{Millis, Offset};
 
 use super::checkpoint::EPOCHS;
@@ -39,8 +40,13 @@ impl Log {
     ///
     /// # Errors
     /// `Io`; the log is poisoned, or else unchanged.
-    pub fn truncate_to(&mut self, end: Offset, now: Millis) -> Result<Option<Truncation>, LogError> {
-        let Some((truncation, flush)) = self.begin_truncation(end, now)? else { return Ok(None) };
+    pub fn truncate_to(
+        &mut self,
+        end: Offset,
+        now: Millis,
+        permit: &Permit,
+    ) -> Result<Option<Truncation>, LogError> {
+        let Some((truncation, flush)) = self.begin_truncation(end, now, permit)? else { return Ok(None) };
         self.finish_truncation(flush.run())?;
         Ok(Some(truncation))
     }
@@ -55,6 +61,7 @@ impl Log {
         &mut self,
         end: Offset,
         now: Millis,
+        permit: &Permit,
     ) -> Result<Option<(Truncation, Flush)>, LogError> {
         self.refuse_if_poisoned()?;
         if end >= self.end {
@@ -62,7 +69,7 @@ impl Log {
             return Ok(None);
         }
         if self.segments.first().is_none_or(|first| end < first.base()) {
-            let truncation = self.truncate_fully_and_start_at(self.truncation_point(end)?, now)?;
+            let truncation = self.truncate_fully_and_start_at(self.truncation_point(end)?, now, permit)?;
             return Ok(Some((truncation, self.flush_of_truncation())));
         }
         if end < self.start {
@@ -138,6 +145,7 @@ impl Log {
         &mut self,
         start: Offset,
         now: Millis,
+        _: &Permit,
     ) -> Result<Truncation, LogError> {
         self.refuse_if_poisoned()?;
         let truncation = Truncation { from: start, to: self.end, bytes: self.size_bytes() };

@@ -10,4 +10,5 @@ mod every_way;
 mod kafka_dir;
 mod model;
 mod old_formats;
+mod retention;
 mod together;

@@ -1,5 +1,6 @@
 //! Tests with segments in the message formats 0 and 1 that Apache Kafka wrote (see `fixtures/old-formats/README.md`).
 
+use crate::retention::Retention;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -13,6 +14,7 @@ use chronik_log::{
 use chronik_records::batch::{
     Codec, Entries, Origin, Records, TimestampType, ValidateOptions, decompress, validate, verify,
 };
+use chronik_types::permit::Permit;
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, Offset, TopicId};
 
 const PLAIN: [&str; 8] = [
@@ -173,7 +175,8 @@ fn clean(log: &mut Log) {
     log.roll(NOW).unwrap();
     log.sync().unwrap();
     let dirty = log.log_to_clean(log.end_offset(), NOW).unwrap();
-    let mut cleaning = log.begin_cleaning(&dirty, OffsetMap::new(1 << 16, 0.9, 1), NOW).unwrap();
+    let mut cleaning =
+        log.begin_cleaning(&dirty, OffsetMap::new(1 << 16, 0.9, 1), NOW, &Permit::for_own_log()).unwrap();
     loop {
         match cleaning.step(100).unwrap() {
             Step::More => {}
@@ -282,7 +285,7 @@ fn truncation_removes_whole_wrappers() {
         let mut log = folder.open();
         let end = if name.ends_with("none") { 15 } else { 10 };
         assert_eq!(log.truncation_point(Offset(15)).unwrap(), Offset(end), "{name}");
-        log.truncate_to(Offset(15), NOW).unwrap();
+        log.truncate_to(Offset(15), NOW, &Permit::for_own_log()).unwrap();
         assert_eq!(offsets(&all(&log)), (0..end).collect::<Vec<_>>(), "{name}");
         assert_eq!(log.close().unwrap(), Offset(end));
         assert_eq!(folder.open_at(Offset(end), true).end_offset(), Offset(end));
@@ -295,7 +298,7 @@ fn a_search_by_time_looks_inside_wrappers_and_never_below_the_start() {
         let bytes = fixture(name);
         let mut log = Folder::with(&bytes).open();
         for start in [0, 5, 14, 19] {
-            log.delete_records(Offset(start));
+            log.delete_records(Offset(start), &Permit::for_own_log());
             let left = records(&bytes).into_iter().map(|record| (record.offset, record.timestamp));
             let left: Vec<_> = left.filter(|(offset, time)| *offset >= start && *time >= 0).collect();
             for time in left.iter().take(40).flat_map(|(_, time)| [*time, time + 1]).chain([0]) {

@@ -11,6 +11,7 @@ use chronik_log::{
     Stamps,
 };
 use chronik_records::batch::{BatchBuilder, Codec, Compression, EndTxnMarker, NewRecord, Origin};
+use chronik_types::permit::Permit;
 use chronik_types::{
     BrokerEpoch, LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, TopicId, TopicPartition,
 };
@@ -219,7 +220,8 @@ fn the_syncs_do_not_grow_with_the_logs() {
         let mut node = Node::open(&disk, count, FILLED).unwrap();
         counts.push(disk.counts().syncs);
         let end = node.logs[0].end_offset().plus(-1);
-        let truncate = |log: &mut Log| log.begin_truncation(end, Millis(0)).unwrap().unwrap().1;
+        let truncate =
+            |log: &mut Log| log.begin_truncation(end, Millis(0), &Permit::for_own_log()).unwrap().unwrap().1;
         let flushes: Vec<Flush> = node.logs.iter_mut().map(truncate).collect();
         let flushed = Flush::run_together(&flushes.iter().collect::<Vec<_>>(), node.dir.whole().as_deref());
         assert!(flushed.iter().all(Result::is_ok));
@@ -287,7 +289,7 @@ fn a_sync_of_later_appends_completes_a_truncation() {
         for log in &mut node.logs {
             (1..3).for_each(|round| fill(log, round, 100));
             log.sync().unwrap();
-            drop(log.begin_truncation(Offset(FILLED), Millis(0)).unwrap());
+            drop(log.begin_truncation(Offset(FILLED), Millis(0), &Permit::for_own_log()).unwrap());
             fill(log, 1, 100);
             log.sync().unwrap();
         }
@@ -352,7 +354,7 @@ fn a_log_from_a_summary_behaves_like_one_that_was_read() {
         let deadline = log.retention_deadline(Millis(0), Offset(FILLED)).unwrap();
         let read = log.read(Offset(1), 1 << 20, Offset(FILLED), true).unwrap().load().unwrap();
         assert_eq!([0, 3, 4].map(|sequence| produce(log, sequence, 1).0), [0, 3, 4], "retries are known");
-        log.begin_truncation(Offset(3), Millis(0)).unwrap().unwrap().1.run().unwrap();
+        log.begin_truncation(Offset(3), Millis(0), &Permit::for_own_log()).unwrap().unwrap().1.run().unwrap();
         produce(log, 3, 5);
         node.logs.remove(0).close().unwrap();
         drop(node);
@@ -396,7 +398,13 @@ fn a_summary_is_not_used_after_any_change() {
         },
         &|node| {
             // The same size and end offset, in another epoch.
-            node.logs[0].begin_truncation(Offset(3), Millis(0)).unwrap().unwrap().1.run().unwrap();
+            node.logs[0]
+                .begin_truncation(Offset(3), Millis(0), &Permit::for_own_log())
+                .unwrap()
+                .unwrap()
+                .1
+                .run()
+                .unwrap();
             produce(&mut node.logs[0], 3, 7);
         },
         &|node| {
@@ -441,9 +449,15 @@ fn damaged_summaries_cost_only_time() {
 #[test]
 fn a_truncated_log_is_summarized_again() {
     let mut node = summarized(&disk(1, true), 2);
-    node.logs[0].begin_truncation(Offset(3), Millis(0)).unwrap().unwrap().1.run().unwrap();
+    node.logs[0]
+        .begin_truncation(Offset(3), Millis(0), &Permit::for_own_log())
+        .unwrap()
+        .unwrap()
+        .1
+        .run()
+        .unwrap();
     produce(&mut node.logs[0], 3, 7);
-    node.logs[1].truncate_fully_and_start_at(Offset::ZERO, Millis(0)).unwrap();
+    node.logs[1].truncate_fully_and_start_at(Offset::ZERO, Millis(0), &Permit::for_own_log()).unwrap();
     assert_eq!(node.summarize(), 1);
     assert!(!node.logs.iter().any(Log::needs_summary));
 }

@@ -23,7 +23,7 @@ pub enum Error {
 }
 
 impl Error {
-    pub(super) fn damaged(key: &str, reason: impl Into<String>) -> Error {
+    pub(crate) fn damaged(key: &str, reason: impl Into<String>) -> Error {
         Error::Damaged { key: key.to_owned(), reason: reason.into() }
     }
 }

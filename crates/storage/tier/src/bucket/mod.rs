@@ -27,6 +27,7 @@ use chronik_config::LayoutConfig;
 use chronik_runtime::blocking;
 use chronik_runtime::env::{Env, Urgency};
 use chronik_runtime::store::{Object, Store};
+use chronik_types::permit::Permit;
 use parking_lot::Mutex;
 
 pub use self::batches::Batches;
@@ -148,7 +149,7 @@ impl Bucket {
     ///
     /// # Errors
     /// The store is unavailable, or refuses a request. Some objects may be gone; the call can be repeated.
-    pub async fn delete(&self, segment: &RemoteSegment) -> Result<(), Error> {
+    pub async fn delete(&self, segment: &RemoteSegment, _: &Permit) -> Result<(), Error> {
         if segment.is_foreign() {
             return Ok(());
         }

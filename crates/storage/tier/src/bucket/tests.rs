@@ -8,6 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use chronik_config::{CustomFields, EncryptionConfig, KeyPair, LayoutKind};
 use chronik_fakes::store::{MemoryStore, Operation};
 use chronik_log::SegmentIndexes;
+use chronik_types::permit::Permit;
 use chronik_types::{LeaderEpoch, Millis, NodeId, Offset, PartitionIndex, TopicId, uuid_from_text};
 use futures_util::FutureExt;
 use serde_json::{Value, json};
@@ -227,7 +228,7 @@ fn local_tiered_storage_has_a_file_for_each_index() {
         RemoteSegment { broker: NodeId(-1), ..segment() }
     );
 
-    now(bucket.delete(&segment())).unwrap();
+    now(bucket.delete(&segment(), &Permit::for_own_log())).unwrap();
     now(bucket.upload(&segment(), Content { indexes: SegmentIndexes::default(), ..content() })).unwrap();
     assert_eq!(store.keys().len(), 5, "Kafka needs empty files too, except for transactions");
     assert!(now(bucket.list(None)).unwrap().segments[0].is_complete);
@@ -290,9 +291,9 @@ fn a_manifest_exists_only_with_the_other_objects() {
     now(bucket.upload(&segment(), content())).unwrap();
     assert_eq!(read_all(&bucket, &segment()), original());
     store.refuse(Operation::Delete, ".indexes", 1);
-    assert!(matches!(now(bucket.delete(&segment())), Err(Error::Refused(_))));
+    assert!(matches!(now(bucket.delete(&segment(), &Permit::for_own_log())), Err(Error::Refused(_))));
     assert_eq!(read_all(&bucket, &segment()), Err(Error::Missing(format!("{STEM}.rsm-manifest"))));
-    now(bucket.delete(&segment())).unwrap();
+    now(bucket.delete(&segment(), &Permit::for_own_log())).unwrap();
     assert_eq!((store.keys().len(), bucket.counters().failures.get()), (0, 2));
 }
 

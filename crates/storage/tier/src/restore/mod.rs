@@ -12,6 +12,7 @@ mod plan;
 mod rebuild;
 mod saved;
 mod schemas;
+mod survey;
 #[cfg(test)]
 mod tests;
 
@@ -24,3 +25,4 @@ pub use saved::{
     Ancestor, Groups, Id, Saved, SavedOffset, SavedOffsets, SavedPartition, SavedTopic, Topics, Unsaved,
 };
 pub use schemas::{SavedRecord, SavedSchemas, SchemasVersion};
+pub use survey::{InBucket, READS_MAX, Survey, choose_in};

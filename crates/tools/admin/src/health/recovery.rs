@@ -21,7 +21,7 @@ pub(super) fn check(client: &mut Client, broker: NodeId) -> Option<Finding> {
     (!recovery.is_confirmed).then(|| {
         Finding::warning(
             "recovery",
-            "the quorum was recovered, so retention, compaction, tiering and balancing are paused, and disks fill up",
+            "the quorum was recovered, so nothing is deleted unasked, uploaded or balanced, and disks fill up",
             "check what `chronik cluster recovery` lists, and then run it with --confirm",
         )
     })

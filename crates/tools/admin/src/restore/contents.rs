@@ -123,7 +123,7 @@ impl Reader {
                         )
                         .await?
                     {
-                        lineages.insert((source, index), choose(&bucket, &segments).await?);
+                        lineages.insert((source, index), restore::choose_in(&bucket, &segments).await?);
                     }
                     of_topic.origins.insert(source);
                 }
@@ -303,21 +303,6 @@ async fn list(bucket: &Bucket, names: &[String]) -> Result<Listing> {
         }
     }
     Ok(listing)
-}
-
-/// Chooses a lineage, with the newest segment's leader epoch index if the manifests contradict each other.
-///
-/// # Errors
-/// That index is needed, and is unreadable or damaged.
-pub async fn choose(bucket: &Bucket, segments: &[RemoteSegment]) -> Result<Vec<RemoteSegment>> {
-    let chosen = restore::choose(segments, &[]);
-    let Some(newest) = restore::newest(segments).filter(|_| chosen.has_conflicts) else {
-        return Ok(chosen.segments);
-    };
-    let history = bucket.open(newest).await?.indexes().await?.epochs();
-    let history =
-        history.with_context(|| format!("the leader epochs of segment {} are damaged", newest.id))?;
-    Ok(restore::choose(segments, &history).segments)
 }
 
 /// Makes up the topics of a bucket without saved state. Of several with one name, takes the one uploaded to last.

@@ -21,13 +21,11 @@ use chronik_types::{Offset, SortedMap, SortedSet};
 
 use crate::text::counted;
 use crate::{Error, Executor};
+pub use chronik_tier::restore::READS_MAX;
 use contents::Reader;
-pub use contents::{Contents, SourceRegistry, SourceTopic, choose};
+pub use contents::{Contents, SourceRegistry, SourceTopic};
 pub use fill::Target;
 use promote::Groups;
-
-/// How many manifests are read at a time.
-pub const READS_MAX: usize = 32;
 
 /// What is restored, and how.
 #[derive(Default)]

@@ -3,12 +3,13 @@
 
 use anyhow::{Context, Result, bail, ensure};
 use chronik_admin::records::{Fetched, Position};
-use chronik_admin::restore::{READS_MAX, choose};
+use chronik_admin::restore::READS_MAX;
 use chronik_admin::{note, platform};
 use chronik_log::{aborted_in_index, open_transactions, position_before};
 use chronik_records::batch::Entry;
 use chronik_tier::RemoteSegment;
 use chronik_tier::bucket::{Bucket, Error, IndexKind, Listed};
+use chronik_tier::restore::choose_in;
 use chronik_tier::restore::{self, Saved, aborted_later};
 use chronik_types::{Offset, PartitionIndex, ProducerId, SortedMap, TopicId};
 use futures_util::{StreamExt, stream};
@@ -116,7 +117,7 @@ impl Cat<'_> {
                 Err(error) => return Err(error).context("read a manifest"),
             }
         }
-        let mut segments = choose(&self.bucket, &segments).await?;
+        let mut segments = choose_in(&self.bucket, &segments).await?;
         segments.retain(|segment| segment.end > from);
         let aborted =
             if self.arguments.read_committed { self.aborted(&segments).await? } else { Aborted::new() };

@@ -5,20 +5,15 @@
 //! is read after the listing, so it has every upload that is still running, and manifests are read after that, so those
 //! of deleted segments are gone.
 
-use std::sync::Arc;
-
 use anyhow::{Context, Result, ensure};
 use chronik_admin::records::{CatalogReader, write_catalog};
-use chronik_admin::restore::{READS_MAX, choose};
 use chronik_admin::text::{counted, named};
 use chronik_admin::tier::{TieredTopic, tiered};
 use chronik_admin::{At, Client, Topic, by_topic, note, platform};
-use chronik_tier::bucket::{Bucket, Error, Listed, Listing};
-use chronik_tier::restore::{self, Rebuild, Saved, SavedPartition};
-use chronik_tier::{PartitionId, RemoteSegment, SegmentId, SegmentState};
-use chronik_types::sorted::Entry;
-use chronik_types::{Offset, PartitionIndex, SortedMap, SortedSet, TopicId};
-use futures_util::{StreamExt, stream};
+use chronik_tier::bucket::Bucket;
+use chronik_tier::restore::{self, InBucket, Rebuild, Saved, Survey};
+use chronik_tier::{PartitionId, SegmentId, SegmentState};
+use chronik_types::{Offset, PartitionIndex, SortedSet};
 use serde_json::json;
 
 use super::catalog::{check_store, holes};
@@ -120,7 +115,7 @@ pub fn plan(bucket: &Bucket, client: &mut Client, topic: Option<&str>) -> Result
     let local_starts = client.every_offset(&partitions, At::LocalBeginning)?;
     let mut catalog = CatalogReader::default();
     catalog.catch_up(client)?;
-    let settled =
+    let settled: SortedSet<SegmentId> =
         catalog.all().filter(|one| one.state == SegmentState::CopyFinished).map(|one| one.id).collect();
     let listing = client.block_on(bucket.list(topic)).context("list the bucket")?;
     client.block_on(check_store(bucket, &listing, &catalog, &plain))?;
@@ -132,9 +127,7 @@ pub fn plan(bucket: &Bucket, client: &mut Client, topic: Option<&str>) -> Result
     for cluster in clusters.into_values() {
         saved.merge(cluster);
     }
-    let listings =
-        SortedMap::from([((Arc::clone(bucket.prefix()), topic.map(str::to_owned)), by_partition(listing))]);
-    let mut survey = Survey { bucket, topic, listings, settled, saved };
+    let mut survey = Survey::new(bucket, topic.is_some(), saved).with_listing(topic, listing);
     let mut plans = Vec::new();
     for TieredTopic { topic, is_compacted, .. } in &topics {
         for index in topic.partitions.iter().map(|one| one.index) {
@@ -148,105 +141,17 @@ pub fn plan(bucket: &Bucket, client: &mut Client, topic: Option<&str>) -> Result
             let (start, local_start) =
                 offsets.with_context(|| format!("{partition} has no leader; try again"))?;
             let known = catalog.segments(topic.id, partition.index);
-            let planned = survey.plan(partition, &known, Offset(start)..Offset(local_start), *is_compacted);
-            plans.push(client.block_on(planned)?);
+            let InBucket { unknown, mut gone } =
+                client.block_on(survey.compare(&partition, &known, Offset(start)))?;
+            gone.retain(|id| settled.contains(id));
+            let changes = Rebuild::plan(Offset(start), &known, &gone, unknown);
+            let readable = known.iter().filter(|one| !gone.contains(&one.id)).chain(&changes.additions);
+            let holes = holes(&partition, readable, Offset(start)..Offset(local_start));
+            plans.push(Plan { partition, changes, holes, is_compacted: *is_compacted });
         }
+    }
+    for error in &survey.damaged {
+        note!("warning: a segment is left out: {}", printable(&error.to_string()));
     }
     Ok(plans)
-}
-
-/// The complete segments under one prefix.
-type ByPartition = SortedMap<(TopicId, PartitionIndex), Vec<Listed>>;
-
-fn by_partition(listing: Listing) -> ByPartition {
-    let mut all = ByPartition::new();
-    for listed in listing.segments.into_iter().filter(|listed| listed.is_complete) {
-        all.entry((listed.partition.topic_id, listed.partition.index)).or_default().push(listed);
-    }
-    all
-}
-
-struct Survey<'a> {
-    bucket: &'a Bucket,
-    topic: Option<&'a str>,
-    /// By prefix, and by name if only one topic is wanted: an undeleted topic has objects under its former name.
-    listings: SortedMap<(Arc<str>, Option<String>), ByPartition>,
-    /// The segments that were finished before the bucket was listed.
-    settled: SortedSet<SegmentId>,
-    saved: Saved,
-}
-
-impl Survey<'_> {
-    /// `remote` are the offsets of the partition that are not on its leader's disk.
-    async fn plan(
-        &mut self,
-        partition: PartitionId,
-        known: &[RemoteSegment],
-        remote: std::ops::Range<Offset>,
-        is_compacted: bool,
-    ) -> Result<Plan> {
-        let finished = || known.iter().filter(|one| one.state == SegmentState::CopyFinished);
-        let ids: SortedSet<SegmentId> = known.iter().map(|segment| segment.id).collect();
-        let mut own =
-            self.listed(self.bucket.prefix(), &partition.topic, partition.topic_id, partition.index).await?;
-        let mut present: SortedSet<SegmentId> = own.iter().map(|listed| listed.id).collect();
-        own.retain(|listed| !ids.contains(&listed.id));
-        let mut found = describe(self.bucket, &own).await?;
-        self.saved.merge_partition(
-            partition.topic_id,
-            partition.index,
-            SavedPartition::new(remote.start, finished()),
-        );
-        let history = self.saved.partition(partition.topic_id, partition.index).cloned().unwrap_or_default();
-        for ancestor in &history.ancestors {
-            let bucket = self.bucket.with_prefix(&ancestor.prefix);
-            let listed =
-                self.listed(bucket.prefix(), &ancestor.topic, ancestor.topic_id.0, partition.index).await?;
-            present.extend(listed.iter().map(|listed| listed.id));
-            let lineage = choose(&bucket, &describe(&bucket, &listed).await?).await?;
-            found.extend(
-                lineage.iter().filter_map(|segment| ancestor.inherit(segment, &partition, remote.start)),
-            );
-        }
-        let gone = ids.difference(&present).filter(|id| self.settled.contains(id)).copied().collect();
-        let changes = Rebuild::plan(remote.start, known, &gone, found);
-        let readable = finished().filter(|one| !gone.contains(&one.id)).chain(&changes.additions);
-        Ok(Plan { holes: holes(&partition, readable, remote), partition, changes, is_compacted })
-    }
-
-    async fn listed(
-        &mut self,
-        prefix: &Arc<str>,
-        name: &str,
-        topic_id: TopicId,
-        index: PartitionIndex,
-    ) -> Result<Vec<Listed>> {
-        let name = self.topic.and(Some(name));
-        let listing = match self.listings.entry((Arc::clone(prefix), name.map(str::to_owned))) {
-            Entry::Occupied(entry) => entry.into_mut(),
-            Entry::Vacant(entry) => {
-                let listing = self.bucket.with_prefix(prefix).list(name).await;
-                entry.insert(by_partition(listing.with_context(|| format!("list the prefix `{prefix}`"))?))
-            }
-        };
-        Ok(listing.get(&(topic_id, index)).cloned().unwrap_or_default())
-    }
-}
-
-/// Reads the manifests. One that is damaged is left out with a warning, and shows as a hole if it is needed.
-async fn describe(bucket: &Bucket, listed: &[Listed]) -> Result<Vec<RemoteSegment>> {
-    let mut reads = stream::iter(listed).map(|one| bucket.describe(one)).buffer_unordered(READS_MAX);
-    let mut segments = Vec::new();
-    while let Some(read) = reads.next().await {
-        match read {
-            Ok(described) => segments.push(described.segment),
-            // It has been deleted since the listing.
-            Err(Error::Missing(_)) => {}
-            Err(error @ Error::Damaged { .. }) => {
-                note!("warning: a segment is left out: {}", printable(&error.to_string()));
-            }
-            Err(error) => return Err(error).context("read a manifest"),
-        }
-    }
-    Ok(segments)
 }

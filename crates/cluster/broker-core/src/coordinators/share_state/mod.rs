@@ -19,6 +19,7 @@ use chronik_runtime::backoff::Backoff;
 use chronik_runtime::blocking;
 use chronik_runtime::env::Urgency;
 use chronik_runtime::owner::Party;
+use chronik_types::permit::Reason;
 use chronik_types::share::SharePartitionKey;
 use chronik_types::{ErrorCode, Offset};
 use futures_util::future::Either;
@@ -190,9 +191,7 @@ async fn prune(coordinators: Arc<Coordinators>, shard: Arc<Shard<ShareStates>>, 
     }
     let epoch = shard.epoch();
     let raise_start = move || {
-        if partition.check_leads(epoch).is_ok()
-            && partition.with_log(|log, _| log.delete_records(start)) == Some(true)
-        {
+        if partition.check_leads(epoch).is_ok() && partition.trim(Reason::Obsolete, start) {
             persist_starts(&[partition]);
         }
     };

@@ -13,6 +13,8 @@ use chronik_log::{Bounds, KeptEnd, KeptFolder, LogError, LogOptions};
 use chronik_metadata::cluster::Topic;
 use chronik_metadata::image::{MetadataImage, Published};
 use chronik_replica::dirs::Dir;
+use chronik_types::Name;
+use chronik_types::permit::{Deletion, Permit, Reason};
 use chronik_types::{Millis, Offset, PartitionIndex, SortedMap, TopicId, TopicPartition};
 use parking_lot::Mutex;
 use uuid::Uuid;
@@ -28,6 +30,7 @@ const FOLDERS_MAX: usize = 10_000;
 
 /// This broker's logs of one deleted topic.
 pub(crate) struct KeptLogs {
+    topic: Name,
     successor: TopicId,
     deleted_at: Millis,
     /// Until this elapsed time an undelete counts on the logs, and only a full disk removes them.
@@ -108,12 +111,10 @@ impl Reconcile {
 
     /// At the start: takes over what an earlier run has kept, and keeps the logs of topics that were deleted since.
     pub(super) fn keep_found(&mut self, image: &MetadataImage) {
-        let is_recovering = image.state.is_recovering();
-        let is_wanted = |id| is_recovering || image.state.is_kept(id) || image.state.topic(id).is_some();
         for at in 0..self.dirs.len() {
             let paths = std::mem::take(&mut *self.dirs[at].deleted.lock());
             for path in paths {
-                match KeptFolder::parse(&path).filter(|folder| is_wanted(folder.topic_id)) {
+                match KeptFolder::parse(&path) {
                     Some(folder) => self.register(image, at, folder, None),
                     None => self.dirs[at].deleted.lock().push(path),
                 }
@@ -138,17 +139,29 @@ impl Reconcile {
     /// Gives kept logs to the successors that the image has, and removes those that it no longer keeps.
     pub(super) fn review_kept(&mut self, image: &MetadataImage) {
         let state = &image.state;
-        let has_ended = |id: &TopicId, kept: &mut KeptLogs| {
-            // The operator may yet recover from a copy that knows the topic.
-            let is_in_doubt = kept.successor == *id && state.is_recovering();
-            !state.is_kept(*id) && !is_in_doubt || state.topic(kept.successor).is_some()
+        let has_ended = |(id, kept): &(&TopicId, &KeptLogs)| {
+            !state.is_kept(**id) || state.topic(kept.successor).is_some()
         };
+        let permit = |(&id, kept): (&TopicId, &KeptLogs)| {
+            // If this run has never seen the topic or its keeping, the metadata may be from before either.
+            let is_unknown = kept.successor == id && state.topic(id).is_none();
+            Some((
+                id,
+                self.permit(
+                    if is_unknown { Reason::UnknownTopic } else { Reason::KeepingEnded },
+                    &kept.topic,
+                    id,
+                )?,
+            ))
+        };
+        let ended: Vec<_> = self.kept.iter().filter(has_ended).filter_map(permit).collect();
         let mut unused = Vec::new();
-        for (_, kept) in self.kept.extract_if(.., has_ended).collect::<Vec<_>>() {
+        for (id, permit) in &ended {
+            let Some(kept) = self.kept.remove(id) else { continue };
             if let Some(topic) = state.topic(kept.successor) {
                 self.put_back(image, topic, &kept.logs);
             }
-            unused.extend(kept.logs);
+            unused.extend(kept.logs.into_iter().map(|log| (log, permit)));
         }
         for (at, (paths, bytes)) in self.give_up(unused) {
             self.free_later(0, at, paths, bytes);
@@ -175,7 +188,8 @@ impl Reconcile {
                     dir.entries.lock().remove(name);
                     self.register(image, at, folder.clone(), *bytes);
                 } else {
-                    self.delete_files(at, name);
+                    let deletion = Deletion::of_topic(Reason::TopicDeleted, &name.topic, folder.topic_id);
+                    self.delete_files(at, name, &self.metrics.deletions.require(deletion));
                 }
             }
             if let Err(error) = dir.log_dir.sync_names() {
@@ -196,7 +210,13 @@ impl Reconcile {
             // Metadata that was set back to before the deletion has the topic itself again.
             let (successor, deleted_at) =
                 image.state.kept_topic(id).map_or((id, Millis(0)), |kept| (kept.next_id, kept.deleted_at));
-            KeptLogs { successor, deleted_at, needed_until: Duration::ZERO, logs: Vec::new() }
+            KeptLogs {
+                topic: folder.topic.clone(),
+                successor,
+                deleted_at,
+                needed_until: Duration::ZERO,
+                logs: Vec::new(),
+            }
         });
         kept.logs.push(Arc::new(KeptLog {
             dir: at,
@@ -277,14 +297,14 @@ impl Reconcile {
     }
 
     /// Stops keeping logs. Returns the folders to remove and their size, by directory.
-    fn give_up(&self, logs: Vec<Arc<KeptLog>>) -> SortedMap<usize, (Vec<PathBuf>, u64)> {
+    fn give_up(&self, logs: Vec<(Arc<KeptLog>, &Permit)>) -> SortedMap<usize, (Vec<PathBuf>, u64)> {
         let mut given_up = SortedMap::<usize, (Vec<PathBuf>, u64)>::new();
-        for log in logs {
+        for (log, permit) in logs {
             let dir = &self.dirs[log.dir];
             dir.removed_bytes.fetch_sub(log.bytes, Ordering::Relaxed);
             let Some((folder, _)) = log.state.lock().take() else { continue };
             let (paths, bytes) = given_up.entry(log.dir).or_default();
-            paths.push(folder.give_up(&dir.log_dir, Uuid::from_u128(self.env.random())));
+            paths.push(folder.give_up(&dir.log_dir, Uuid::from_u128(self.env.random()), permit));
             *bytes += log.bytes;
         }
         for dir in given_up.keys().map(|at| &self.dirs[*at]) {

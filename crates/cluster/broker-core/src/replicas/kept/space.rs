@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use chronik_log::{KeptFolder, LogDir, LogError};
 use chronik_types::TopicId;
+use chronik_types::permit::{Deletion, Permit, Reason};
 
 use super::{KeptLog, KeptLogs};
 use crate::replicas::{Replicas, deletion};
@@ -47,7 +48,7 @@ pub(crate) fn give_up_all(replicas: &Replicas, full: usize) -> bool {
     let mut has_removed = false;
     for id in ids {
         has_removed |=
-            remove(replicas, id, "the disk is full", |log| log.dir == full || short.contains(&log.dir));
+            remove(replicas, id, Reason::DiskFull, |log| log.dir == full || short.contains(&log.dir));
     }
     has_removed
 }
@@ -58,7 +59,8 @@ pub(crate) fn make_room_to_start(dir: &LogDir, kept: &mut Vec<PathBuf>) -> Resul
         let Some(folder) = KeptFolder::parse(&path) else { continue };
         tracing::warn!(path = %path.display(), "the disk is full: a log of a deleted topic is removed early");
         let unique = folder.topic_id.0;
-        dir.remove(&folder.give_up(dir, unique))?;
+        let permit = Permit::require(Deletion::of_topic(Reason::DiskFull, &folder.topic, folder.topic_id));
+        dir.remove(&folder.give_up(dir, unique, &permit))?;
     }
     Ok(())
 }
@@ -75,7 +77,7 @@ fn enforce(replicas: &Replicas) {
     let mut total: u64 = topics.iter().map(|(.., bytes)| bytes).sum();
     for (id, _, bytes) in topics {
         if total > bytes_max {
-            remove(replicas, id, "chronik.topic.undelete.bytes is exceeded", |_| true);
+            remove(replicas, id, Reason::KeptSize, |_| true);
             total -= bytes;
             continue;
         }
@@ -83,7 +85,7 @@ fn enforce(replicas: &Replicas) {
         if short.is_empty() {
             return;
         }
-        remove(replicas, id, "the disk is nearly full", |log| short.contains(&log.dir));
+        remove(replicas, id, Reason::DiskFull, |log| short.contains(&log.dir));
     }
 }
 
@@ -100,14 +102,16 @@ fn is_short(dir: &LogDir, headroom_bytes: u64) -> bool {
 }
 
 /// Removes some logs of a kept topic, and returns whether it had any. Blocks, but not under the lock.
-fn remove(replicas: &Replicas, id: TopicId, reason: &str, is_chosen: impl Fn(&KeptLog) -> bool) -> bool {
+fn remove(replicas: &Replicas, id: TopicId, reason: Reason, is_chosen: impl Fn(&KeptLog) -> bool) -> bool {
     let mut reconcile = replicas.reconcile.lock();
-    let Some(kept) = reconcile.kept.get_mut(&id) else { return false };
-    let logs = kept.logs.extract_if(.., |log| is_chosen(log)).collect();
+    let kept = reconcile.kept.get(&id).filter(|kept| kept.logs.iter().any(|log| is_chosen(log)));
+    let permit = kept.and_then(|kept| reconcile.permit(reason, &kept.topic, id));
+    let Some((permit, kept)) = permit.zip(reconcile.kept.get_mut(&id)) else { return false };
+    let logs = kept.logs.extract_if(.., |log| is_chosen(log)).map(|log| (log, &permit)).collect();
     let given_up = reconcile.give_up(logs);
     drop(reconcile);
     for (at, (paths, bytes)) in &given_up {
-        tracing::warn!(topic_id = %id, logs = paths.len(), bytes, "{reason}: logs of a deleted topic are removed early");
+        tracing::warn!(topic_id = %id, logs = paths.len(), bytes, reason = reason.text(), "logs of a deleted topic are removed early");
         for path in paths {
             deletion::remove(&replicas.dirs[*at], path);
         }

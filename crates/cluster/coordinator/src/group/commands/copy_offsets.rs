@@ -4,6 +4,7 @@
 //! records alone tell every coordinator what may be replaced. A share group has one mark for all its topics.
 
 use chronik_config::MirrorState;
+use chronik_types::permit::Reason;
 use chronik_types::{LeaderEpoch, Name, Offset, SortedMap, SortedSet, TopicId, TopicPartition};
 
 use crate::group::GroupShard;
@@ -96,6 +97,7 @@ impl<T> GroupShard<T> {
             self.offsets_of(&name).filter(is_older).map(|(partition, _)| partition).collect();
         let is_subscribed = self.subscriptions(&name);
         let mut changes = Vec::new();
+        let mut deleted = Vec::new();
         for (partition, copied) in offsets {
             let topic = &partition.topic;
             let is_followed = at
@@ -107,7 +109,11 @@ impl<T> GroupShard<T> {
                 && !own.contains(topic)
                 && (is_last || !is_subscribed(topic));
             let Some(topic) = at.view.topic(topic).filter(|_| may_write) else { continue };
-            let value = copied.map(|CopiedOffset { offset, leader_epoch, metadata }| OffsetValue {
+            let Some(CopiedOffset { offset, leader_epoch, metadata }) = copied else {
+                deleted.push((partition.topic, partition.partition));
+                continue;
+            };
+            let value = OffsetValue {
                 offset,
                 leader_epoch,
                 metadata,
@@ -115,10 +121,11 @@ impl<T> GroupShard<T> {
                 expire_timestamp: -1,
                 topic_id: topic.id,
                 is_copied: !is_last,
-            });
+            };
             changes.push(change(&name, partition, value));
         }
         drop(is_subscribed);
+        changes.extend(self.tombstones(at.view.trust(), Reason::MirrorOffsets, &name, deleted));
         changes.retain(|change| self.admits(std::slice::from_ref(change)));
         self.write_many(changes);
     }
@@ -146,11 +153,7 @@ impl<T> GroupShard<T> {
                     (value.offset, value.leader_epoch) = (end, LeaderEpoch::NONE);
                 }
                 if value != *before {
-                    changes.push(change(
-                        name,
-                        partition,
-                        Some(OffsetValue { expire_timestamp: -1, ..value }),
-                    ));
+                    changes.push(change(name, partition, OffsetValue { expire_timestamp: -1, ..value }));
                 }
             }
         }
@@ -197,6 +200,6 @@ impl<T> GroupShard<T> {
     }
 }
 
-fn change(group: &Name, at: TopicPartition, value: Option<OffsetValue>) -> Change {
-    Change::Offset(OffsetKey { group: group.clone(), topic: at.topic, partition: at.partition }, value)
+fn change(group: &Name, at: TopicPartition, value: OffsetValue) -> Change {
+    Change::Offset(OffsetKey { group: group.clone(), topic: at.topic, partition: at.partition }, Some(value))
 }

@@ -3,8 +3,8 @@
 
 use chronik_types::ErrorCode;
 use chronik_types::Name;
+use chronik_types::permit::{Reason, Trust};
 
-use super::offset_delete::tombstone;
 use crate::group::GroupShard;
 use crate::group::api::GroupReply;
 use crate::group::kind::{Existing, with_policy};
@@ -27,9 +27,7 @@ impl<T> GroupShard<T> {
             let mut partitions = self.pending_partitions(name);
             let committed = self.state().offsets(name).into_iter().flat_map(|offsets| offsets.iter());
             partitions.extend(committed.map(|(topic, partition, _)| (topic.clone(), partition)));
-            let changes =
-                partitions.iter().map(|(topic, partition)| tombstone(name, topic, *partition)).collect();
-            self.write_many(changes);
+            self.write_many(self.tombstones(Trust::default(), Reason::OffsetsDeleted, name, partitions));
             self.forget_group(name);
         }
         self.reply(token, GroupReply::DeleteGroup(outcome.err().unwrap_or(ErrorCode::None)));

@@ -8,9 +8,11 @@
 use chronik_runtime::panics;
 use chronik_types::Millis;
 use chronik_types::Name;
+use chronik_types::PartitionIndex;
+use chronik_types::permit::{Deletion, Reason};
 
 use super::offset_commit::is_expired;
-use super::offset_delete::tombstone;
+use super::offset_delete::deletion;
 use super::rebalance::after;
 use crate::group::kind::Existing;
 use crate::group::shard::{ClassicState, TICK_WORK_MAX, TIMER_WORK, Timer};
@@ -45,9 +47,31 @@ impl<T> GroupShard<T> {
     }
 
     fn expire_group(&mut self, at: &EventContext<'_>, name: &Name) {
-        let mut changes = Vec::new();
+        let expired = self.expired_offsets(at, name);
+        if !expired.is_empty() {
+            self.write_many(self.tombstones(at.view.trust(), Reason::OffsetRetention, name, expired));
+        }
+        if !self.has_offsets(name) && self.pending_partitions(name).is_empty() && self.may_expire(name) {
+            self.forget_group(name);
+        }
+    }
+
+    /// Returns what a check of all groups would delete now.
+    pub(in crate::group) fn pending_expiries(&self, at: &EventContext<'_>) -> Vec<Deletion> {
+        let mut pending = Vec::new();
+        for (name, _) in
+            self.state().groups_with_offsets().filter(|(name, _)| !self.suspended.contains(*name))
+        {
+            let expired = self.expired_offsets(at, name);
+            pending.extend(expired.iter().map(|(topic, _)| deletion(Reason::OffsetRetention, name, topic)));
+        }
+        pending.dedup();
+        pending
+    }
+
+    fn expired_offsets(&self, at: &EventContext<'_>, name: &Name) -> Vec<(Name, PartitionIndex)> {
+        let mut expired = Vec::new();
         let pending = self.pending_partitions(name);
-        let mut all = pending.is_empty();
         let is_subscribed = self.subscriptions(name);
         for (topic, partition, value) in self.state().offsets(name).into_iter().flat_map(|of| of.iter()) {
             let base = self.expiry_base(name, Millis(value.commit_timestamp));
@@ -64,16 +88,10 @@ impl<T> GroupShard<T> {
                 && !is_subscribed(topic)
                 && !is_pending();
             if expires {
-                changes.push(tombstone(name, topic, partition));
-            } else {
-                all = false;
+                expired.push((topic.clone(), partition));
             }
         }
-        drop(is_subscribed);
-        self.write_many(changes);
-        if all && self.may_expire(name) {
-            self.forget_group(name);
-        }
+        expired
     }
 
     fn may_expire(&self, name: &Name) -> bool {

@@ -2,6 +2,7 @@
 //!
 //! A tombstone also deletes what open transactions have written for its partition.
 
+use chronik_types::permit::{Deletion, Extent, Reason, Trust};
 use chronik_types::{ErrorCode, PartitionIndex, TopicId};
 use chronik_types::{Name, SortedSet};
 use chronik_wire::messages::OffsetDeleteRequest;
@@ -34,13 +35,11 @@ impl<T> GroupShard<T> {
             errors.push(ErrorCode::None);
             let committed = self.state().offsets(name).and_then(|offsets| offsets.get(topic, *partition));
             if committed.is_some() || pending.contains(&(topic.clone(), *partition)) {
-                deleted.insert((topic, *partition));
+                deleted.insert((topic.clone(), *partition));
             }
         }
         drop(is_subscribed);
-        self.write_many(
-            deleted.into_iter().map(|(topic, partition)| tombstone(name, topic, partition)).collect(),
-        );
+        self.write_many(self.tombstones(Trust::default(), Reason::OffsetsDeleted, name, deleted));
         Ok(errors)
     }
 
@@ -59,6 +58,30 @@ impl<T> GroupShard<T> {
             Existing::Simple | Existing::Missing if self.has_offsets(name) => Ok(()),
             _ => Err(ErrorCode::GroupIdNotFound),
         }
+    }
+
+    /// Returns the records that delete some of a group's offsets, which come by topic, as far as that is permitted.
+    pub(super) fn tombstones(
+        &self,
+        trust: Trust,
+        reason: Reason,
+        group: &Name,
+        offsets: impl IntoIterator<Item = (Name, PartitionIndex)>,
+    ) -> Vec<Change> {
+        let offsets: Vec<_> = offsets.into_iter().collect();
+        let of_topic = |offsets: &[(Name, PartitionIndex)]| {
+            let keys = offsets.iter().cloned().map(|(topic, partition)| OffsetKey {
+                group: group.clone(),
+                topic,
+                partition,
+            });
+            self.ledger.permitted(
+                trust,
+                deletion(reason, group, &offsets[0].0),
+                keys.map(|key| Change::Offset(key, None)),
+            )
+        };
+        offsets.chunk_by(|one, next| one.0 == next.0).flat_map(of_topic).collect()
     }
 
     pub(super) fn subscriptions(&self, name: &Name) -> Subscriptions<'_> {
@@ -81,7 +104,15 @@ impl<T> GroupShard<T> {
             next_group: Name::default(),
         };
         let pending = self.pending_offsets().filter(|(key, value)| deletion.takes(&key.topic, value));
-        let changes = pending.map(|(key, _)| Change::Offset(key.clone(), None)).collect();
+        let delete = |(key, _): (&OffsetKey, _)| {
+            self.tombstones(
+                Trust::default(),
+                Reason::TopicDeleted,
+                &key.group,
+                [(key.topic.clone(), key.partition)],
+            )
+        };
+        let changes = pending.flat_map(delete).collect();
         self.write_many(changes);
         self.topic_deletions.push_back(deletion);
         self.continue_topic_deletions();
@@ -102,7 +133,8 @@ impl<T> GroupShard<T> {
                 }
                 for topic in offsets.topics().inspect(|_| work += 1).filter(|topic| deletion.has(topic)) {
                     let gone = offsets.of_topic(topic).filter(|(_, value)| deletion.takes(topic, value));
-                    changes.extend(gone.map(|(partition, _)| tombstone(group, topic, partition)));
+                    let gone = gone.map(|(partition, _)| (topic.clone(), partition));
+                    changes.extend(self.tombstones(Trust::default(), Reason::TopicDeleted, group, gone));
                 }
             }
             work += changes.len();
@@ -132,6 +164,7 @@ impl TopicDeletion {
     }
 }
 
-pub(super) fn tombstone(group: &Name, topic: &Name, partition: PartitionIndex) -> Change {
-    Change::Offset(OffsetKey { group: group.clone(), topic: topic.clone(), partition }, None)
+/// Returns the deletion of a group's offsets in a topic.
+pub(super) fn deletion(reason: Reason, group: &Name, topic: &Name) -> Deletion {
+    Deletion { reason, topic: topic.clone(), topic_id: TopicId::ZERO, extent: Extent::Group(group.clone()) }
 }

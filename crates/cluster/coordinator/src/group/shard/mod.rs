@@ -52,7 +52,7 @@ pub(super) struct Initial {
 /// A coordinator's shard on the node that leads its partition, in one epoch.
 pub struct GroupShard<T> {
     pub(super) options: Arc<GroupConfig>,
-    ledger: Ledger<GroupState, T, GroupReply>,
+    pub(super) ledger: Ledger<GroupState, T, GroupReply>,
     /// The live state of the classic groups, which can be ahead of their records.
     pub(super) classic: SortedMap<Name, ClassicGroup<T>>,
     /// The groups that are in their initial rebalance delay.

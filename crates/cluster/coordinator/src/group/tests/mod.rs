@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_config::GroupConfig;
+use chronik_types::permit::Trust;
 use chronik_types::{LeaderEpoch, Millis, Offset, PartitionIndex, TopicId};
 use chronik_types::{Name, SortedMap, SortedSet};
 use chronik_wire::messages::join_group_request::JoinGroupRequestProtocol;
@@ -49,6 +50,10 @@ impl Cluster {
 }
 
 impl View for Cluster {
+    fn trust(&self) -> Trust {
+        Trust::FULL
+    }
+
     fn version(&self) -> i64 {
         self.version
     }

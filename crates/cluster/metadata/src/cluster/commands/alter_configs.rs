@@ -151,6 +151,7 @@ pub(super) fn accept(
     let mut changes: Vec<Change> =
         altered.into_iter().map(|(key, value)| record(resource, &key, value)).collect();
     changes.extend(super::guard_mirrors::forget_sources(&overrides));
+    changes.extend(super::recovery::note_shortened(context, resource, &before, &overrides));
     changes.extend(super::past_compaction::note_default(context));
     if kind == Resource::Topic {
         changes.extend(super::past_compaction::note_change(context, &resource.name, &before, &overrides));

@@ -4,6 +4,7 @@
 
 use chronik_config::stored::{self, PastCompaction, Stored};
 use chronik_config::{Grant, KeptTopic, UndeleteConfig};
+use chronik_types::permit::{Deletion, Permit, Reason};
 use chronik_types::{ErrorCode, SortedMap, TopicId};
 
 use super::alter_configs::{VALUE_MAX, record};
@@ -39,9 +40,11 @@ pub(super) fn decide(context: &Context<'_>, command: ForgetKeptTopics) -> Decisi
     let mut changes = Vec::new();
     match command {
         ForgetKeptTopics::Expired(ids) => {
-            changes.extend(
-                ids.into_iter().filter(|id| state.is_kept(*id) && state.successor(*id).is_none()).map(forget),
-            );
+            let expired = ids.into_iter().filter(|id| state.is_kept(*id) && state.successor(*id).is_none());
+            let ask = |id| {
+                Permit::decide(state.trust(), Deletion::of_topic(Reason::KeptTime, &Name::default(), id))
+            };
+            changes.extend(expired.filter_map(ask).map(|permit| forget(permit.deletion().topic_id)));
         }
         ForgetKeptTopics::Purged { id, name } => {
             if state.kept_topic(id).is_some_and(|kept| kept.name == name) {

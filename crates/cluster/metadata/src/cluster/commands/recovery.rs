@@ -4,13 +4,16 @@
 //! ELR. Each broker claims the logs that the copy does not list before it asks to be unfenced, and once all brokers are
 //! unfenced, [`super::ElectMostComplete`] compares the logs.
 
-use chronik_config::stored::{ProducerIdMin, QuorumRecovery};
+use chronik_config::stored::{MirroredTopic, ProducerIdMin, QuorumRecovery, Stored};
+use chronik_config::trust::{ShortenedRetention, trust};
+use chronik_config::{Layers, Lookup, NoOverrides};
+use chronik_types::permit::Trust;
 use chronik_types::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, PartitionEpoch, ProducerId, SortedSet};
 
 use super::stored_state::store;
 use super::{Change, CommandError, Context, Decision, InitialLevels, broker_in_epoch};
 use crate::cluster::leadership::{Target, TopicRules};
-use crate::cluster::{ClusterState, ConfigResource, PartitionKey};
+use crate::cluster::{ClusterState, ConfigResource, PartitionKey, ResourceKind, configuration};
 use crate::records::{PartitionRecord, ProducerIdsRecord, Record};
 
 /// By how much a recovery raises the counters that the lost quorum may have raised after the copy was made.
@@ -41,9 +44,15 @@ impl ClusterState {
         self.stored(&ConfigResource::all_brokers())
     }
 
-    /// Whether a recovery waits for the operator's confirmation. Nothing is deleted unasked until then.
+    /// Whether a recovery waits for the operator's confirmation.
     pub fn is_recovering(&self) -> bool {
         self.recovery().is_some_and(|recovery| !recovery.is_confirmed)
+    }
+
+    /// Returns the deletions for which this metadata can be trusted, apart from those by a topic's settings.
+    pub fn trust(&self) -> Trust {
+        let cluster = configuration::overrides(self, &ConfigResource::all_brokers());
+        trust(&NoOverrides, &Layers { cluster, ..Layers::none() })
     }
 
     /// Returns the brokers that the elections of a recovery wait for. Any of them may hold a log that the copy does not list.
@@ -61,6 +70,8 @@ impl ClusterState {
         for mut change in levels.into_iter().chain(self.snapshot()) {
             match &mut change.record {
                 Record::RegisterController(_) => continue,
+                // The copy may be from an earlier recovery.
+                Record::Config(config) if *config.name == *ShortenedRetention::KEY => continue,
                 Record::RegisterBroker(broker) => broker.fenced = true,
                 Record::Partition(partition) => reset(partition, margins.partition_epochs),
                 _ => {}
@@ -122,6 +133,7 @@ fn changes(context: &Context<'_>, command: AdvanceRecovery) -> Result<Vec<Change
     let Some(mut recovery) = state.recovery() else {
         return refused("The quorum of this cluster was never recovered.".to_owned());
     };
+    let mut changes = Vec::new();
     match command {
         AdvanceRecovery::Claim { broker, epoch, partitions } => {
             broker_in_epoch(context, broker, epoch)?;
@@ -143,9 +155,29 @@ fn changes(context: &Context<'_>, command: AdvanceRecovery) -> Result<Vec<Change
                 ));
             }
             recovery.is_confirmed = true;
+            let shortened = state.configs().filter(|(_, own)| own.contains_key(ShortenedRetention::KEY));
+            changes.extend(shortened.map(|(resource, _)| store::<ShortenedRetention>(resource, None)));
         }
     }
-    Ok(vec![store(&ConfigResource::all_brokers(), Some(&recovery))])
+    changes.push(store(&ConfigResource::all_brokers(), Some(&recovery)));
+    Ok(changes)
+}
+
+/// Returns the record by which a change of settings counts as a request to delete, while a recovery is unconfirmed.
+pub(super) fn note_shortened(
+    context: &Context<'_>,
+    resource: &ConfigResource,
+    before: &dyn Lookup,
+    after: &dyn Lookup,
+) -> Option<Change> {
+    // Nobody has asked for the settings that a mirror takes over from its source.
+    let is_copied = || MirroredTopic::of(before).is_some_and(|of| of.state.is_read_only());
+    if !context.state.is_recovering() || is_copied() {
+        return None;
+    }
+    let is_topic = resource.kind == ResourceKind::Topic;
+    let shortened = ShortenedRetention::after(is_topic, before, after, &configuration::layers(context))?;
+    Some(store(resource, Some(&shortened)))
 }
 
 fn claim(context: &Context<'_>, broker: NodeId, partitions: &SortedSet<PartitionKey>) -> Vec<Change> {

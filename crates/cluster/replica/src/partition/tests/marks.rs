@@ -1,5 +1,6 @@
 //! Which changes mark a partition for which periodic work.
 
+use chronik_types::permit::Permit;
 use chronik_types::{ProducerEpoch, ProducerId};
 
 use super::*;
@@ -27,7 +28,9 @@ fn every_change_marks_and_reading_does_not() {
         ("leading", &|| lead(&partition, 1, 1, &[1])),
         ("an append", &|| drop(append(&partition, &["a", "b"], false))),
         ("a sync", &|| partition.sync(&at_once())),
-        ("deleting records", &|| _ = partition.with_log(|log, _| log.delete_records(Offset(1)))),
+        ("deleting records", &|| {
+            _ = partition.with_log(|log, _| log.delete_records(Offset(1), &Permit::for_own_log()))
+        }),
         ("new settings", &|| partition.reconfigure(settings(2, 1))),
         ("a new leader epoch", &|| lead(&partition, 2, 2, &[1, 2])),
         ("a move", &|| partition.set_moving(true)),

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use chronik_log::disk::Disk;
 use chronik_log::{DirKind, DirName};
+use chronik_types::permit::Permit;
 
 use super::*;
 
@@ -76,7 +77,7 @@ fn a_truncated_log_was_not_in_sync() {
     follower.note_in_sync(Some(NOW), NOW, Duration::ZERO).unwrap();
     let was_in_sync = || follower.read_log(|log| log.was_recently_in_sync(NOW)).unwrap();
     assert!(was_in_sync());
-    follower.with_log(|log, _| log.truncate_to(Offset(0), NOW).unwrap());
+    follower.with_log(|log, _| log.truncate_to(Offset(0), NOW, &Permit::for_own_log()).unwrap());
     assert!(!was_in_sync());
 }
 

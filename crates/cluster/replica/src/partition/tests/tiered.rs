@@ -1,6 +1,7 @@
 //! Replicas of a tiered partition that begin behind its remote part.
 
 use chronik_log::RemotePart;
+use chronik_types::permit::Reason;
 
 use super::*;
 
@@ -63,5 +64,5 @@ fn a_leader_commits_the_remote_part_when_its_followers_have_reached_its_end() {
     assert_eq!((mark(&leader), is_remote(&leader, 4)), (9, Ok(true)));
     append(&leader, &["a"], false).unwrap();
     assert!(!start_behind(&leader, 3, (10, 20)), "a leader never drops records");
-    assert_eq!(leader.raise_start(LeaderEpoch(3), Offset(10)), Ok(Offset(9)));
+    assert_eq!(leader.raise_start(LeaderEpoch(3), &[(Reason::RetentionTime, Offset(10))]), Ok(Offset(9)));
 }

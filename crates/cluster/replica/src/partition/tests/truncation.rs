@@ -1,6 +1,7 @@
 //! Tests of removing records from a replica: truncation under a new leader, and DeleteRecords.
 
 use super::*;
+use chronik_types::permit::Permit;
 
 #[test]
 fn a_follower_says_that_records_are_deleted_when_that_is_on_its_disk() {
@@ -58,7 +59,7 @@ fn batches_that_the_leader_does_not_have_are_truncated_and_kept() {
     let leader = chronik_types::NodeId(2);
     let pending = PendingTruncation { epoch, leader, to, reason: "a test" };
     assert!(matches!(partition.prepare_truncation(&pending, Millis(5)), Ok(Saved::Written(_))));
-    partition.cut(&pending, true, Millis(5)).unwrap().unwrap().run().unwrap();
+    partition.cut(&pending, true, Millis(5), &Permit::for_own_log()).unwrap().unwrap().run().unwrap();
     assert_eq!(partition.position(epoch).unwrap().end, Offset(1));
     assert_eq!(
         truncated_files(&disk),
@@ -97,7 +98,7 @@ fn without_room_to_keep_them_batches_are_truncated_anyway() {
             "room for {room}"
         );
         assert!(truncated_files(&disk).is_empty(), "nothing partial stays: {:?}", truncated_files(&disk));
-        partition.cut(&pending, false, Millis(5)).unwrap().unwrap().run().unwrap();
+        partition.cut(&pending, false, Millis(5), &Permit::for_own_log()).unwrap().unwrap().run().unwrap();
         assert_eq!(partition.position(epoch).unwrap().end, Offset(1));
         assert!(!partition.dir().is_offline());
     }
@@ -169,7 +170,7 @@ fn a_truncation_of_an_earlier_epoch_leaves_a_later_one_alone() {
     };
     let stale = prepare(2);
     let _ = prepare(3);
-    assert!(partition.cut(&stale, true, Millis(5)).unwrap().is_none());
+    assert!(partition.cut(&stale, true, Millis(5), &Permit::for_own_log()).unwrap().is_none());
     partition.cancel_truncation(stale.epoch);
     assert!(partition.state.lock().is_truncating);
 }

@@ -7,6 +7,7 @@ use std::io::Read;
 use super::*;
 use crate::{SegmentIndexes, Tiering};
 use chronik_records::batch::EndTxnMarker;
+use chronik_types::permit::Permit;
 
 /// A remote segment: its offsets, its batches and its transaction index.
 type Object = (Range<Offset>, Vec<u8>, Vec<u8>);
@@ -147,8 +148,13 @@ fn a_recall_survives_a_power_failure_at_every_step() {
 /// Compacts each object on its own, and returns the offsets of the records that are left.
 fn compact(log: &Log, objects: &mut [Object], now: i64) -> Vec<i64> {
     let dirty = Offset(0)..objects[objects.len() - 1].0.end;
-    let mut cleaning =
-        log.begin_remote_cleaning(dirty.clone(), OffsetMap::new(1000, 0.9, 1), Millis(now), 500);
+    let mut cleaning = log.begin_remote_cleaning(
+        dirty.clone(),
+        OffsetMap::new(1000, 0.9, 1),
+        Millis(now),
+        500,
+        &Permit::for_own_log(),
+    );
     for object in objects.iter() {
         cleaning.add_aborted(&input(object), &object.2).unwrap();
     }

@@ -1,6 +1,7 @@
 //! Write buffers, on a busy node and with more logs than the cache of open files holds.
 
 use super::*;
+use chronik_types::permit::Permit;
 
 /// More than the cache of [`start`] holds.
 const LOGS: i32 = 130;
@@ -172,11 +173,13 @@ fn a_full_disk_keeps_the_journal_until_the_buffers_fit() {
             fail(disk, Operation::Create, "t-1", ErrorKind::StorageFull);
             assert!(journal(dir).flush().unwrap_err().is_disk_full());
             fail(disk, Operation::Create, "t-1", ErrorKind::StorageFull);
-            assert!(new.truncate_to(Offset::ZERO, Millis(0)).unwrap_err().is_disk_full());
+            assert!(
+                new.truncate_to(Offset::ZERO, Millis(0), &Permit::for_own_log()).unwrap_err().is_disk_full()
+            );
             assert!(!new.is_poisoned() && !content(&new).is_empty());
             if has_room_again {
                 journal(dir).make_room().unwrap();
-                open(dir, 0).unwrap().truncate_to(Offset(2), Millis(0)).unwrap();
+                open(dir, 0).unwrap().truncate_to(Offset(2), Millis(0), &Permit::for_own_log()).unwrap();
             }
             disk.crash();
             assert_eq!(open(&start(disk).0, 1).unwrap().end_offset(), Offset(1));

@@ -1,5 +1,6 @@
 //! Logs that cannot be written, while the others go on; and journals in other formats.
 
+use chronik_types::permit::Permit;
 use std::io::IoSlice;
 
 use super::*;
@@ -70,7 +71,7 @@ fn entries_that_cannot_be_replayed_are_kept_and_block_only_their_log() {
         assert!(dir.check_replayed(&name(0)).unwrap_err().is_obstruction());
         assert_replayed(&dir, 1);
         // The old entry of this log must not be replayed again.
-        open(&dir, 1).unwrap().truncate_to(Offset::ZERO, Millis(0)).unwrap();
+        open(&dir, 1).unwrap().truncate_to(Offset::ZERO, Millis(0), &Permit::for_own_log()).unwrap();
         dir.bounds().lower(TOPIC, PartitionIndex(1), crate::Bounds::default()).unwrap();
         disk.remove_file(Path::new("/d/t-0")).unwrap();
         disk.sync_dir(Path::new("/d")).unwrap();

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::{Bounds, Stamps};
+use chronik_types::permit::Permit;
 
 const LOGS: i32 = 6;
 
@@ -56,7 +57,7 @@ fn a_start_writes_no_bare_log() {
         let read = logs[0].read(Offset::ZERO, usize::MAX, Offset(3), true).unwrap().load().unwrap();
         assert!(!tick(&dir), "a start is no pause of the appends");
         dir.bounds().lower(TOPIC, PartitionIndex(1), Bounds { start: Offset::ZERO, end: Offset(2) }).unwrap();
-        logs[1].truncate_to(Offset(2), Millis(0)).unwrap();
+        logs[1].truncate_to(Offset(2), Millis(0), &Permit::for_own_log()).unwrap();
         assert!(write(&mut logs[2], 10));
         disk.crash();
         let (dir, mut logs) = resume(&disk);

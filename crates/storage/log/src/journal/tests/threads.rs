@@ -6,12 +6,14 @@
 
 use std::panic::catch_unwind;
 
+use chronik_types::permit::Permit;
 use chronik_types::planted::{self, PlantedFault};
 use shuttle::rand::{Rng, thread_rng};
 use shuttle::scheduler::{PctScheduler, RandomScheduler};
 use shuttle::{Config, Runner, thread};
 
 use super::*;
+use crate::retention::Retention;
 
 /// How many schedules each of the two schedulers tries.
 const SCHEDULES: usize = 3000;
@@ -52,14 +54,14 @@ fn change(owned: &Mutex<Owned>, journal: &Journal, name: &str) -> Option<()> {
         0 => {
             let end = expected.sizes.len().saturating_sub(1 + below(2)).max(expected.start);
             (expected.durable, expected.is_cut_short) = (expected.durable.min(end), true);
-            log.truncate_to(Offset(end as i64), Millis(0)).ok()?;
+            log.truncate_to(Offset(end as i64), Millis(0), &Permit::for_own_log()).ok()?;
             expected.is_cut_short = false;
             expected.sizes.truncate(end);
         }
         1 => {
             expected.start = expected.start.max(expected.durable);
             let start = Offset(expected.start as i64);
-            log.delete_records(start);
+            log.delete_records(start, &Permit::for_own_log());
             log.apply_retention(Millis(0), start).ok()?.map(crate::RemovalJob::run).transpose().ok()?;
         }
         2 => log.roll(Millis(0)).ok()?,

@@ -1,11 +1,13 @@
 //! A copy follows whatever happens to its log. Faults at every step of a move are in the broker's tests.
 
+use chronik_types::permit::Permit;
 use chronik_types::{LeaderEpoch, Millis, Offset, SortedMap};
 use proptest::prelude::*;
 
 use super::*;
 use crate::checkpoint::UNLISTED;
 use crate::disk::memory::MemoryDisk;
+use crate::retention::Retention;
 use crate::{Files, Log, LogOptions, OffsetMap, OnDamage, Open, Step};
 use chronik_records::batch::{BatchBuilder, Compression, NewRecord, Origin};
 
@@ -65,7 +67,9 @@ impl Rig {
 
     fn compact(&mut self) {
         let range = self.log.log_to_clean(self.log.end_offset(), NOW).unwrap();
-        let Some(mut cleaning) = self.log.begin_cleaning(&range, OffsetMap::new(1024, 0.9, 1), NOW) else {
+        let Some(mut cleaning) =
+            self.log.begin_cleaning(&range, OffsetMap::new(1024, 0.9, 1), NOW, &Permit::for_own_log())
+        else {
             return;
         };
         loop {
@@ -134,7 +138,7 @@ let end = rig.log.end_offset();
                 2 | 3 => drop(rig.future.copy(&rig.log.plan_copy(), u64::from(amount) * 150).unwrap()),
                 4 => {
                     let stale = rig.log.plan_copy();
-                    rig.log.truncate_to(end.plus(-i64::from(amount)).max(Offset::ZERO), NOW).unwrap();
+                    rig.log.truncate_to(end.plus(-i64::from(amount)).max(Offset::ZERO), NOW, &Permit::for_own_log()).unwrap();
                     rig.epoch += 1;
                     rig.append(amount, 30);
                     if amount % 2 == 0 {
@@ -142,7 +146,7 @@ let end = rig.log.end_offset();
                     }
                 }
                 5 => {
-                    rig.log.delete_records(start.plus(amount.into()));
+                    rig.log.delete_records(start.plus(amount.into()), &Permit::for_own_log());
                     drop(rig.log.apply_retention(NOW, end).unwrap());
                 }
                 6 if compact => rig.compact(),

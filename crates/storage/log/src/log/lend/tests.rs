@@ -2,6 +2,7 @@
 
 use std::os::unix::fs::FileExt;
 
+use chronik_types::permit::Permit;
 use chronik_types::{LeaderEpoch, Millis};
 
 use super::*;
@@ -116,7 +117,7 @@ fn a_truncation_changes_no_byte_in_a_response_or_a_socket() {
         };
         let mut unsent = Some(lent);
         unsent.take_if(|_| is_in_socket).into_iter().for_each(send);
-        log.truncate_to(Offset(50), Millis(0)).unwrap();
+        log.truncate_to(Offset(50), Millis(0), &Permit::for_own_log()).unwrap();
         append(&mut log, 7, 50, 2);
         assert!(slice.lend(log.end_offset()).is_none(), "it was planned before the truncation");
         unsent.into_iter().for_each(send);
@@ -145,7 +146,7 @@ fn power_may_fail_at_every_step_of_replacing_a_file() {
         let (disk, mut log, _loan) = lent_in_memory(after);
         let failure = Failure::PowerOff;
         disk.inject(Fault { operation: None, path: String::new(), after, times: 1, failure });
-        let is_done = log.truncate_to(Offset(100), Millis(0)).is_ok();
+        let is_done = log.truncate_to(Offset(100), Millis(0), &Permit::for_own_log()).is_ok();
         drop(log);
         disk.crash();
         let end = open_on(Arc::new(disk.clone()), Path::new("/data"), false).end_offset();
@@ -162,6 +163,6 @@ fn on_a_full_disk_the_truncation_revokes_the_loans() {
     let (disk, mut log, loan) = lent_in_memory(1);
     let failure = Failure::Error(io::ErrorKind::StorageFull);
     disk.inject(Fault { operation: None, path: ".log.tmp".into(), after: 1, times: 1, failure });
-    log.truncate_to(Offset(100), Millis(0)).unwrap();
+    log.truncate_to(Offset(100), Millis(0), &Permit::for_own_log()).unwrap();
     assert!(loan.is_revoked() && log.end_offset() == Offset(100));
 }

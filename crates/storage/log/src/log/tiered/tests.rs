@@ -4,12 +4,14 @@ use std::io::Read;
 use std::path::Path;
 use std::sync::Arc;
 
+use chronik_types::permit::Permit;
 use chronik_types::{ProducerEpoch, ProducerId};
 
 use super::*;
 use crate::disk::memory::{Failure, Fault, MemoryDisk, Operation};
 use crate::disk::{Disk, Mode};
 use crate::log::tests::{batch, opening};
+use crate::retention::Retention;
 use crate::{Files, LogOptions, OnDamage, Open, Recovery, SegmentExport, Tiering};
 use chronik_records::batch::{BatchBuilder, Compression, EndTxnMarker, Entries, NewRecord, Origin};
 
@@ -66,7 +68,7 @@ fn written(seed: u64) -> (MemoryDisk, Log) {
 }
 
 fn offload(log: &mut Log, covered: i64) -> Result<(), LogError> {
-    while let Some(job) = log.offload(LATER, log.end_offset(), Offset(covered))? {
+    while let Some(job) = log.offload(LATER, log.end_offset(), Offset(covered), &Permit::for_own_log())? {
         job.make_durable()?;
     }
     Ok(())
@@ -116,7 +118,7 @@ fn an_export_equals_the_files_and_outlives_them() {
     second.reader().read_to_end(&mut read).unwrap();
     assert_eq!(read, expected);
     let third = export(&mut log, 0);
-    log.truncate_to(Offset(7), LATER).unwrap();
+    log.truncate_to(Offset(7), LATER, &Permit::for_own_log()).unwrap();
     assert!(third.is_stale() && third.reader().read_to_end(&mut read).is_err());
 }
 
@@ -212,6 +214,7 @@ fn switching_tiering_off_raises_the_start() {
     offload(&mut log, 6).unwrap();
     let (opened, recovery) = open(&disk, opening(options(None), 0, 12, false));
     log.reconfigure(options(None).into());
+    log.delete_records(log.local_start_offset(), &Permit::for_own_log());
     for log in [log, opened] {
         assert_eq!((offsets(&log), epochs(&log)), ([6, 6, 12], vec![(3, 6), (4, 9)]));
     }
@@ -226,7 +229,7 @@ fn without_copying_only_total_retention_applies() {
     offload(&mut log, 9).unwrap();
     log.expire_local(Millis(506), Offset(12)).unwrap();
     assert_eq!(offsets(&log), [0, 3, 12], "the remote part expires first");
-    log.delete_records(Offset(3));
+    log.delete_records(Offset(3), &Permit::for_own_log());
     log.expire_local(Millis(505), Offset(12)).unwrap();
     assert_eq!(offsets(&log), [3, 3, 12]);
     log.expire_local(Millis(506), Offset(12)).unwrap();
@@ -245,8 +248,8 @@ fn total_retention_does_not_wait_for_an_upload() {
 fn neither_a_truncation_nor_a_loss_of_files_raises_the_start() {
     let (disk, mut log) = written(1);
     offload(&mut log, 9).unwrap();
-    log.delete_records(Offset(1));
-    log.truncate_to(Offset(7), LATER).unwrap();
+    log.delete_records(Offset(1), &Permit::for_own_log());
+    log.truncate_to(Offset(7), LATER, &Permit::for_own_log()).unwrap();
     assert_eq!(offsets(&log), [1, 1, 1]);
     disk.remove_dir_all(&path("")).unwrap();
     let lost = opening(options(Some(TIERING)), 1, 0, false);
@@ -259,9 +262,9 @@ fn starting_behind_the_remote_part_is_all_or_nothing() {
     let remote = remote_part();
     for (seed, after) in (0..3).flat_map(|seed| (0..50).map(move |after| (seed, after))) {
         let (disk, mut log) = written(seed);
-        log.truncate_to(Offset(2), LATER).unwrap();
+        log.truncate_to(Offset(2), LATER, &Permit::for_own_log()).unwrap();
         disk.power_off_after(after);
-        let is_done = log.start_behind(&remote, LATER).is_ok();
+        let is_done = log.start_behind(&remote, LATER, &Permit::for_own_log()).is_ok();
         assert!(is_done || after < 49);
         disk.crash();
         disk.clear_faults();
@@ -270,7 +273,7 @@ fn starting_behind_the_remote_part_is_all_or_nothing() {
             assert!(
                 log.end_offset() <= Offset(2) && log.epochs().len() <= 1 && log.producers().next().is_none()
             );
-            log.start_behind(&remote, LATER).unwrap();
+            log.start_behind(&remote, LATER, &Permit::for_own_log()).unwrap();
         }
         assert_eq!((offsets(&log), epochs(&log)), ([1, 9, 9], vec![(1, 1), (2, 3), (3, 6)]));
         assert!(log.producers().any(|it| it.producer_id == ProducerId(1)));
@@ -285,7 +288,12 @@ fn starting_behind_can_be_repeated_and_survives_a_full_disk() {
     let disk = MemoryDisk::new(1);
     let remote = remote_part();
     let mut log = reopen(&disk, 0, false);
-    log.start_behind(&RemotePart { start: Offset(2), end: Offset(3), ..remote.clone() }, LATER).unwrap();
+    log.start_behind(
+        &RemotePart { start: Offset(2), end: Offset(3), ..remote.clone() },
+        LATER,
+        &Permit::for_own_log(),
+    )
+    .unwrap();
     let failure = Failure::Error(std::io::ErrorKind::StorageFull);
     disk.inject(Fault {
         operation: Some(Operation::Write),
@@ -294,10 +302,10 @@ fn starting_behind_can_be_repeated_and_survives_a_full_disk() {
         times: 1,
         failure,
     });
-    assert!(log.start_behind(&remote, LATER).unwrap_err().is_disk_full());
+    assert!(log.start_behind(&remote, LATER, &Permit::for_own_log()).unwrap_err().is_disk_full());
     assert_eq!((offsets(&log), epochs(&log)), ([2, 3, 3], vec![(1, 2)]));
     assert!(disk.open(&path(&Kind::Snapshot.name(remote.end)), Mode::Read).is_err());
-    log.start_behind(&remote, LATER).unwrap();
+    log.start_behind(&remote, LATER, &Permit::for_own_log()).unwrap();
     assert_eq!((offsets(&log), log.is_unlisted()), ([1, 9, 9], true));
     assert!(!RemotePart { producer_snapshot: "torn".into(), ..remote }.is_valid());
 }

@@ -1,6 +1,7 @@
 //! The test harness: a compacted log on a simulated disk, the operations that a broker performs on it, and the
 //! reference model, which holds every appended record at its offset.
 
+use crate::retention::Retention;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -12,6 +13,7 @@ use chronik_records::batch::{
     BatchBuilder, BatchIter, Codec, Compression, ControlType, EndTxnMarker, Header, NewRecord, Origin,
     Records, decompress,
 };
+use chronik_types::permit::Permit;
 use chronik_types::{
     BrokerEpoch, LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, SortedMap, TopicId, TopicPartition,
 };
@@ -210,7 +212,7 @@ impl World {
             Op::Retention => self.retention(),
             Op::DeleteRecords { percent } => {
                 let to = self.offset_at(percent).min(self.log().durable_offset());
-                self.log().delete_records(to);
+                self.log().delete_records(to, &Permit::for_own_log());
                 self.start = self.log().start_offset();
                 let start = self.start;
                 drop(
@@ -324,7 +326,10 @@ impl World {
         // truncated.
         self.settled = self.settled.max(end.min(self.log().durable_offset()));
         let map = OffsetMap::new((keys + 2) * 24, 0.9, 1);
-        let Some(mut cleaning) = self.log().begin_cleaning(&log_to_clean, map, now) else { return };
+        let Some(mut cleaning) = self.log().begin_cleaning(&log_to_clean, map, now, &Permit::for_own_log())
+        else {
+            return;
+        };
         if !whole {
             // Appends continue during the cleaning.
             self.put(vec![(0, true)], 0, None);
@@ -397,7 +402,7 @@ impl World {
                 .expect("it is open")
                 .write_checkpoint(&CheckpointFile::CleanedTo.text(cleaned.map(|to| (name(), to)))),
         );
-        let cut = self.log().truncate_to(to, now);
+        let cut = self.log().truncate_to(to, now, &Permit::for_own_log());
         self.log().hold_recovery_point(None);
         if cut.is_ok() {
             let end = self.log().end_offset();

@@ -1,5 +1,6 @@
 //! The test harness: a log on a simulated disk, the operations that a broker performs on it, and the reference model.
 
+use crate::retention::Retention;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -11,6 +12,7 @@ use chronik_log::{
 use chronik_records::batch::{
     BatchBuilder, BatchIter, Codec, Compression, EndTxnMarker, Header, NewRecord, Origin, Validated, verify,
 };
+use chronik_types::permit::Permit;
 use chronik_types::{
     BrokerEpoch, LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, SortedMap, TopicId, TopicPartition,
 };
@@ -201,7 +203,7 @@ impl World {
                 self.log().assign_epoch(epoch);
             }
             Op::Retention => self.retention(),
-            Op::DeleteRecords { percent } => self.delete_records(percent),
+            Op::DeleteRecords { percent } => self.delete_records(percent, &Permit::for_own_log()),
             Op::Truncate { percent } => self.truncate(percent),
             Op::StartOver => self.start_over(),
             Op::CloseAndOpen => self.close_and_open(),
@@ -361,7 +363,7 @@ impl World {
 
     fn delete_records(&mut self, percent: u8) {
         let to = self.offset_at(percent);
-        self.log().delete_records(to);
+        self.log().delete_records(to, &Permit::for_own_log());
         self.started_at();
         self.write_start();
     }
@@ -387,7 +389,7 @@ impl World {
             return;
         }
         self.durable = self.durable.min(to);
-        let truncated = self.now(|log, now| log.truncate_to(to, now));
+        let truncated = self.now(|log, now| log.truncate_to(to, now, &Permit::for_own_log()));
         if truncated.is_err() && !self.log().is_poisoned() {
             // The write buffer could not be flushed, and the log is unchanged.
             return;
@@ -405,7 +407,7 @@ impl World {
             return;
         }
         self.durable = Offset::ZERO;
-        let started = self.now(|log, now| log.truncate_fully_and_start_at(at, now));
+        let started = self.now(|log, now| log.truncate_fully_and_start_at(at, now, &Permit::for_own_log()));
         if started.is_err() && !self.log().is_poisoned() {
             return;
         }

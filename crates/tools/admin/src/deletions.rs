@@ -1,0 +1,114 @@
+//! Asks the brokers what they have deleted, and what they would delete after a recovery (docs/design/deleting.md).
+
+use chronik_calls::deletion::Entry;
+pub use chronik_calls::deletion::Extent;
+use chronik_calls::{ListDeletions, ListPendingDeletions};
+use chronik_types::permit::Reason;
+use chronik_types::{Millis, NodeId, SortedMap, SortedSet, TopicId};
+
+use crate::text::{counted, named};
+use crate::{Client, Error, facts};
+
+/// A deletion, as the broker that carried it out first remembers it.
+pub struct Deleted {
+    pub time: Millis,
+    pub broker: NodeId,
+    pub entry: Entry,
+}
+
+/// Returns the recent deletions in the topics with a name, oldest first, and the errors of the brokers that do not answer.
+///
+/// # Errors
+/// No broker answers.
+pub fn history(client: &mut Client, topic: &str) -> Result<(Vec<Deleted>, Vec<Error>), Error> {
+    let mut all = Vec::new();
+    let mut errors = Vec::new();
+    let brokers = client.brokers()?;
+    for &broker in &brokers {
+        match client.ask(Some(broker), "the deletions", &ListDeletions { topic: topic.to_owned() }) {
+            Ok(history) => {
+                all.extend(history.into_iter().map(|(time, entry)| Deleted { time, broker, entry }))
+            }
+            Err(error) => errors.push(error),
+        }
+    }
+    if let Some(error) = (errors.len() == brokers.len()).then(|| errors.pop()).flatten() {
+        return Err(error);
+    }
+    all.sort_by_key(|one| one.time);
+    // Each replica notes its own part. A follower that has only followed adds nothing to its leader's reason.
+    let is_follower = |entry: &Entry| *entry.reason == *Reason::LeaderStart.name();
+    let raised_to = |entry: &Entry| match entry.extent {
+        Extent::Offsets { partition, end, .. } => Some((entry.topic_id, partition, end)),
+        _ => None,
+    };
+    let explained: SortedSet<_> =
+        all.iter().filter(|one| !is_follower(&one.entry)).filter_map(|one| raised_to(&one.entry)).collect();
+    all.retain(|one| {
+        !is_follower(&one.entry) || raised_to(&one.entry).is_some_and(|key| !explained.contains(&key))
+    });
+    let mut first_brokers = SortedMap::new();
+    all.retain(|one| *first_brokers.entry(one.entry.clone()).or_insert(one.broker) == one.broker);
+    Ok((all, errors))
+}
+
+/// Returns a line for each topic and reason of what would be deleted if the recovery were confirmed now, and one for each
+/// part of the cluster that cannot tell.
+///
+/// # Errors
+/// The cluster does not answer, or the user may not alter it.
+pub fn pending(client: &mut Client) -> Result<Vec<String>, Error> {
+    let mut all = SortedSet::new();
+    let mut unknown = Vec::new();
+    let excluded = client.recovery()?.map(|recovery| recovery.excluded_brokers).unwrap_or_default();
+    for (id, broker) in client.retry(facts::brokers)?.all {
+        if broker.fenced {
+            unknown.extend(
+                (!excluded.contains(&id)).then(|| format!("broker {id} cannot be asked: it is down")),
+            );
+            continue;
+        }
+        match client.ask(Some(id), "the pending deletions", &ListPendingDeletions {}) {
+            Ok(pending) => {
+                all.extend(pending.deletions);
+                unknown.extend(
+                    (!pending.unknown.is_empty())
+                        .then(|| format!("broker {id} cannot tell all: {}", named(&pending.unknown))),
+                );
+            }
+            Err(error) if error.is_denied() => return Err(error),
+            Err(error) => unknown.push(format!("broker {id} cannot be asked: {error}")),
+        }
+    }
+    let mut by_topic = SortedMap::<_, Vec<_>>::new();
+    for entry in &all {
+        let topic = if entry.topic.is_empty() { entry.topic_id.to_string() } else { entry.topic.to_string() };
+        by_topic.entry((topic, reason(entry))).or_default().push(extent(&entry.extent));
+    }
+    let lines =
+        by_topic.iter().map(|((topic, reason), extents)| format!("{topic}: {} ({reason})", named(extents)));
+    Ok(lines.chain(unknown).collect())
+}
+
+/// Describes what a deletion takes.
+pub fn extent(extent: &Extent) -> String {
+    match extent {
+        Extent::Everything => "all".to_owned(),
+        Extent::Offsets { partition, start, end } if start < end => {
+            format!("offsets {start} to {} of partition {partition}", end.plus(-1))
+        }
+        Extent::Offsets { partition, .. } => format!("files of partition {partition}"),
+        Extent::Rows(count) => format!("{} of the table", counted(*count as usize, "row")),
+        Extent::Group(group) => format!("the position of group {group}"),
+    }
+}
+
+/// Describes the reason of a deletion. A later release may have more reasons.
+pub fn reason(entry: &Entry) -> String {
+    Reason::named(&entry.reason).map_or(&*entry.reason, |reason| reason.text()).to_owned()
+}
+
+/// Returns the id of a deletion's topic, if its deleter knew it.
+pub fn topic_id(entry: &Entry) -> Option<String> {
+    (entry.topic_id != TopicId::ZERO).then(|| entry.topic_id.to_string())
+}

@@ -1,0 +1,106 @@
+//! `chronik why`: what has deleted the records of a topic, and when (docs/operate/deletions.md).
+
+use std::time::Duration;
+
+use anyhow::Result;
+use chronik_admin::deletions::{self, Deleted, Extent};
+use chronik_admin::records::{Position, fetch};
+use chronik_admin::view::{Cell, View};
+use chronik_admin::{At, Client, Isolation, Topic, by_topic, note};
+use chronik_types::Offset;
+use serde_json::json;
+
+use crate::Printer;
+use crate::options::candidates::topics;
+use crate::options::connect::Connect;
+
+/// How long a broker may take to get a record from its object store.
+const FETCH_WAIT: Duration = Duration::from_secs(3);
+
+#[derive(clap::Args)]
+pub struct Arguments {
+    /// The topic, which may have been deleted
+    #[arg(add = topics())]
+    topic: String,
+    /// Only the deletions that concern the record at this offset
+    #[arg(value_parser = clap::value_parser!(i64).range(0..))]
+    offset: Option<i64>,
+    /// Only this partition [default: all]
+    #[arg(long, short)]
+    partition: Option<i32>,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+/// Runs `chronik why`.
+///
+/// # Errors
+/// No broker answers, or the user may not describe the topic.
+pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
+    let mut client = arguments.connect.client();
+    let (mut history, unanswered) = deletions::history(&mut client, &arguments.topic)?;
+    for error in unanswered {
+        note!("warning: {error}");
+    }
+    let is_wanted = |index: i32| arguments.partition.is_none_or(|wanted| wanted == index);
+    let topic = client.existing_topics(&[&arguments.topic])?.pop();
+    let mut fates = Vec::new();
+    if let Some((topic, offset)) = topic.as_ref().zip(arguments.offset) {
+        for index in topic.partitions.iter().map(|one| one.index).filter(|index| is_wanted(*index)) {
+            let fate = fate(&mut client, topic, index, offset)
+                .unwrap_or_else(|error| format!("cannot be read: {error}"));
+            fates.push((index, fate));
+        }
+    }
+    let is_readable = |index| fates.iter().any(|(own, fate)| *own == index && fate == READABLE);
+    let is_current = |one: &Deleted| topic.as_ref().is_some_and(|topic| topic.id == one.entry.topic_id);
+    history.retain(|one| match (&one.entry.extent, arguments.offset) {
+        (Extent::Offsets { partition, .. }, None) => is_wanted(partition.0),
+        (Extent::Offsets { partition, start, end }, Some(offset)) => {
+            let has_survived = is_current(one) && is_readable(partition.0);
+            is_wanted(partition.0) && (*start..*end).contains(&Offset(offset)) && !has_survived
+        }
+        (Extent::Everything, _) => true,
+        (Extent::Rows(_) | Extent::Group(_), offset) => offset.is_none(),
+    });
+    let view = View::of(&history)
+        .field("timestamp", "Time", Cell::Time, |one| one.time.0)
+        .field("what", "What", Cell::Text, |one| deletions::extent(&one.entry.extent))
+        .column("Why", Cell::Text, |one| deletions::reason(&one.entry))
+        .json("reason", |one| one.entry.reason.to_string())
+        .field("topicId", "Topic id", Cell::Code, |one| deletions::topic_id(&one.entry))
+        .field("broker", "Broker", Cell::Broker, |one| one.broker.0);
+    let states: Vec<_> =
+        fates.iter().map(|(index, fate)| json!({ "partition": index, "record": fate })).collect();
+    printer.document(&json!({ "topic": arguments.topic, "partitions": states, "deletions": view }))?;
+    for (index, fate) in &fates {
+        printer.line(format!("{}-{index}: the record {fate}", arguments.topic))?;
+    }
+    if history.is_empty() {
+        return printer.line("the brokers remember no such deletion; each keeps its last few thousand");
+    }
+    printer.rows(&view)
+}
+
+const READABLE: &str = "is there";
+
+/// Says what has become of the record at an offset.
+fn fate(client: &mut Client, topic: &Topic, index: i32, offset: i64) -> Result<String> {
+    let wanted = by_topic([(&*topic.name, index)]);
+    let mut look_up =
+        |at| anyhow::Ok(client.offsets_at(&wanted, at)?.into_values().next().unwrap_or_default());
+    let start = look_up(At::Beginning)?;
+    let end = look_up(At::End)?;
+    if !(start..end).contains(&offset) {
+        return Ok(format!("is not in the log, which starts at offset {start} and ends at {end}"));
+    }
+    let mut position = Position { partition: index, next: offset, end };
+    let mut is_there = false;
+    for fetched in fetch(client, topic, &[position], Isolation::ReadUncommitted, FETCH_WAIT)? {
+        fetched.read(&mut position, |_, record| {
+            is_there = record.offset.0 == offset;
+            Ok(false)
+        })?;
+    }
+    Ok(if is_there { READABLE } else { "was compacted, or is the marker of a transaction" }.to_owned())
+}
