@@ -1,11 +1,16 @@
 //! Protects retention and expiry against one node's wrong clock.
 //!
-//! Brokers send their wall-clock time to the controller with every heartbeat, and it answers with the median. A node
-//! whose clock is far ahead uses that median to decide what has expired. A clock that is behind needs no correction,
-//! since it deletes nothing early.
+//! Brokers send their wall-clock time to the controller with every heartbeat, and it answers with the [`Median`] of
+//! those and its own. Of two clocks that disagree, nobody can tell which is right. So there is no "now" here, but a
+//! reading for each job, which errs on the side of keeping:
 //!
-//! A broker that starts before the others is no majority. The controller's clock then counts too, and until some other
-//! clock has been compared with its own, the broker lets nothing expire.
+//! | job | reading | if clocks disagree |
+//! | --- | --- | --- |
+//! | deciding what has expired or is due | [`Clocks::expiry_time`] | the earlier |
+//! | dating state that expires | [`Clocks::date`] | the later |
+//! | a time that users see | [`Clocks::timestamp`] | the majority's, or else this node's |
+//!
+//! Timeouts use none of them, but [`Env::elapsed`].
 
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
@@ -15,13 +20,15 @@ use parking_lot::Mutex;
 
 use crate::env::Env;
 
-/// How far a clock may be ahead of the median before it is distrusted, in milliseconds.
-const TOLERANCE: i64 = 60_000;
+/// How far this node's clock may be from another and still agree with it, in milliseconds.
+const TOLERANCE: u64 = 60_000;
 /// A broker's reported time is ignored once it is older than this.
 const HEARD_MAX: Duration = Duration::from_mins(1);
 const UNKNOWN: i64 = i64::MAX;
 /// How long after its start a node waits for another clock. The other brokers may never return, and disks fill up.
 const WAIT_MAX: Duration = Duration::from_hours(1);
+/// A shorter wait is part of every start, and is not reported.
+const WAIT_USUAL: Duration = Duration::from_secs(10);
 
 /// The brokers that report their clocks to a controller.
 #[derive(Clone, Copy, Debug)]
@@ -31,95 +38,159 @@ pub struct Reporters {
     pub active: usize,
 }
 
+/// The two middle ones of the cluster's clocks. They are the same if the number of clocks is odd.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Median {
+    pub earlier: Millis,
+    pub later: Millis,
+}
+
+/// What the controller says about clocks in its answer to a heartbeat.
+#[derive(Clone, Copy, Debug)]
+pub enum Comparison {
+    Made(Median),
+    /// Too few brokers have reported.
+    Pending,
+    /// The controller compares no clocks, as Kafka's does, so there is nothing to wait for.
+    Unsupported,
+}
+
+/// Why time cannot be relied on at this node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Doubt {
+    #[error(
+        "nothing expires, and uploads, schedules and tables wait, until its clock has been compared with another"
+    )]
+    Uncompared,
+    #[error("its clock is {0} s ahead of another node's, by which things expire and become due meanwhile")]
+    Ahead(u64),
+    #[error("its clock is {0} s behind another node's, so things may expire and become due that much later")]
+    Behind(u64),
+}
+
+impl Doubt {
+    /// Returns what an operator can do.
+    pub fn remedy(self) -> &'static str {
+        match self {
+            Doubt::Uncompared => "start another broker; otherwise the wait ends an hour after this one's start",
+            Doubt::Ahead(_) | Doubt::Behind(_) => "synchronize the clocks of all nodes with NTP",
+        }
+    }
+}
+
 /// This node's knowledge of the cluster's clocks. Each is stored as its wall-clock time at this node's start (elapsed
 /// time zero).
 pub struct Clocks {
     /// On the controller: each broker's clock, and when it was reported.
     heard: Mutex<SortedMap<NodeId, (i64, Duration)>>,
-    /// The median clock, as last reported by the controller.
-    middle: AtomicI64,
-    is_ahead: AtomicBool,
-    /// Whether the controller has answered that it compares no clocks, as Kafka's does.
+    /// The [`Median`], as last reported by the controller.
+    earlier: AtomicI64,
+    later: AtomicI64,
+    /// Whether the controller has answered [`Comparison::Unsupported`].
     is_unchecked: AtomicBool,
+    doubt: Mutex<Option<Doubt>>,
 }
 
 impl Default for Clocks {
     fn default() -> Clocks {
         Clocks {
             heard: Mutex::default(),
-            middle: AtomicI64::new(UNKNOWN),
-            is_ahead: AtomicBool::new(false),
+            earlier: AtomicI64::new(UNKNOWN),
+            later: AtomicI64::new(UNKNOWN),
             is_unchecked: AtomicBool::new(false),
+            doubt: Mutex::default(),
         }
     }
 }
 
 impl Clocks {
-    /// On the controller: records a broker's clock, and returns the median time once more than half of the active
-    /// brokers have reported. Unless those are also most of the registered ones, the controller's clock counts too, and
-    /// one clock alone has no median. Of two middle values, the earlier is used.
-    pub fn compare(&self, env: &dyn Env, broker: NodeId, says: Millis, brokers: Reporters) -> Option<Millis> {
+    /// On the controller: records a broker's clock, and returns the median once more than half of the active brokers
+    /// have reported. One clock alone has no median while other brokers are registered.
+    pub fn compare(&self, env: &dyn Env, broker: NodeId, says: Millis, brokers: Reporters) -> Option<Median> {
         let elapsed = env.elapsed();
+        let elapsed_ms = elapsed.as_millis() as i64;
         let mut heard = self.heard.lock();
-        heard.insert(broker, (says.0 - elapsed.as_millis() as i64, elapsed));
+        heard.insert(broker, (says.0 - elapsed_ms, elapsed));
         heard.retain(|_, (_, at)| elapsed.saturating_sub(*at) < HEARD_MAX);
         if heard.len() * 2 <= brokers.active {
             return None;
         }
-        let is_majority = heard.len() * 2 > brokers.registered;
         let mut all: Vec<i64> = heard.values().map(|(clock, _)| *clock).collect();
-        if !is_majority && !heard.contains_key(&brokers.controller) {
-            all.push(env.now().0 - elapsed.as_millis() as i64);
+        if !heard.contains_key(&brokers.controller) {
+            all.push(env.now().0 - elapsed_ms);
         }
         drop(heard);
         all.sort_unstable();
-        let middle = all.get((all.len() - 1) / 2)?;
-        (is_majority || all.len() > 1).then(|| Millis(middle + elapsed.as_millis() as i64))
+        let at = |index: usize| Millis(all[index].saturating_add(elapsed_ms));
+        (all.len() > 1 || brokers.registered <= 1)
+            .then(|| Median { earlier: at((all.len() - 1) / 2), later: at(all.len() / 2) })
     }
 
-    /// Records that the controller compares no clocks, so that there is nothing to wait for.
-    pub fn trust_own(&self) {
-        self.is_unchecked.store(true, Ordering::Relaxed);
+    /// Records the controller's answer, and logs when a [`Doubt`] begins or ends.
+    pub fn learn(&self, env: &dyn Env, comparison: Comparison) {
+        let doubt = match comparison {
+            Comparison::Made(Median { earlier, later }) => {
+                let elapsed_ms = env.elapsed().as_millis() as i64;
+                self.later.store(later.0 - elapsed_ms, Ordering::Relaxed);
+                self.earlier.store(earlier.0 - elapsed_ms, Ordering::Relaxed);
+                let own = env.now();
+                let ahead_ms = own.0.abs_diff(self.expiry_time(env).0.min(own.0));
+                let behind_ms = own.0.abs_diff(self.date(env).0.max(own.0));
+                let ahead = (ahead_ms > TOLERANCE).then_some(Doubt::Ahead(ahead_ms / 1000));
+                ahead.or((behind_ms > TOLERANCE).then_some(Doubt::Behind(behind_ms / 1000)))
+            }
+            Comparison::Pending if self.is_trusted(env) => self.doubt().filter(|it| *it != Doubt::Uncompared),
+            Comparison::Pending => (env.elapsed() >= WAIT_USUAL).then_some(Doubt::Uncompared),
+            Comparison::Unsupported => {
+                self.is_unchecked.store(true, Ordering::Relaxed);
+                None
+            }
+        };
+        let before = std::mem::replace(&mut *self.doubt.lock(), doubt);
+        match doubt {
+            _ if doubt.map(Doubt::remedy) == before.map(Doubt::remedy) => {}
+            Some(doubt) => tracing::warn!("on this node, {doubt}: {}", doubt.remedy()),
+            None => tracing::info!("this node relies on its clock again"),
+        }
     }
 
-    /// Whether [`Clocks::now`] may decide what is deleted.
+    /// Returns what was wrong at the controller's last answer.
+    pub fn doubt(&self) -> Option<Doubt> {
+        *self.doubt.lock()
+    }
+
+    /// Whether the wait for a comparison, with which a node starts, is over.
     pub fn is_trusted(&self, env: &dyn Env) -> bool {
-        self.middle.load(Ordering::Relaxed) != UNKNOWN
+        self.earlier.load(Ordering::Relaxed) != UNKNOWN
             || self.is_unchecked.load(Ordering::Relaxed)
             || env.elapsed() >= WAIT_MAX
     }
 
-    /// Records the median time from the controller's response.
-    pub fn learn(&self, env: &dyn Env, middle: Millis) {
-        self.middle.store(middle.0 - env.elapsed().as_millis() as i64, Ordering::Relaxed);
+    /// Returns the time by which things expire or become due. Never store it: it may be far behind, and is zero until
+    /// the clock [is trusted](Clocks::is_trusted).
+    pub fn expiry_time(&self, env: &dyn Env) -> Millis {
+        let own = env.now();
+        if self.is_trusted(env) { own.min(read(&self.earlier, env, own)) } else { Millis(0) }
     }
 
-    /// Returns the time to use for expiry: the local clock, or the cluster's median if the local clock is too far
-    /// ahead.
-    pub fn now(&self, env: &dyn Env) -> Millis {
+    /// Returns the date for new state that expires. It may be far ahead.
+    pub fn date(&self, env: &dyn Env) -> Millis {
         let own = env.now();
-        let middle = self.middle.load(Ordering::Relaxed);
-        if middle == UNKNOWN {
-            return own;
-        }
-        let others = Millis(middle + env.elapsed().as_millis() as i64);
-        let is_ahead = own.0 - others.0 > TOLERANCE;
-        // This flag is read on every request from all cores, so write it only when it changes.
-        if is_ahead != self.is_ahead.load(Ordering::Relaxed)
-            && is_ahead != self.is_ahead.swap(is_ahead, Ordering::Relaxed)
-        {
-            let ahead_s = (own.0 - others.0) / 1000;
-            if is_ahead {
-                tracing::error!(
-                    ahead_s,
-                    "this node's clock is ahead of the others': correct it. Retention does not use it meanwhile"
-                );
-            } else {
-                tracing::info!("this node's clock agrees with the others' again");
-            }
-        }
-        if is_ahead { others } else { own }
+        own.max(read(&self.later, env, own))
     }
+
+    /// Returns the time for records, snapshots and whatever else a time in the future would harm too.
+    pub fn timestamp(&self, env: &dyn Env) -> Millis {
+        let own = env.now();
+        own.min(read(&self.later, env, own)).max(read(&self.earlier, env, own))
+    }
+}
+
+/// Returns the time of a stored clock, or `own` if that agrees with it or it is unknown.
+fn read(clock: &AtomicI64, env: &dyn Env, own: Millis) -> Millis {
+    let at_start = clock.load(Ordering::Relaxed);
+    let other = at_start.saturating_add(env.elapsed().as_millis() as i64);
+    if at_start == UNKNOWN || own.0.abs_diff(other) <= TOLERANCE { own } else { Millis(other) }
 }
 
 #[cfg(test)]
@@ -129,41 +200,70 @@ mod tests {
 
     const DAY: i64 = 86_400_000;
 
-    #[test]
-    fn the_first_broker_to_return_is_no_majority() {
+    fn env_at(day: i64) -> TestEnv {
         let env = TestEnv::default();
-        env.now_ms.store(DAY, Ordering::Relaxed);
-        let median = |controller, registered| {
-            let brokers = Reporters { controller: NodeId(controller), registered, active: 1 };
-            Clocks::default().compare(&env, NodeId(1), Millis(365 * DAY), brokers)
-        };
-        assert_eq!(median(9, 3), Some(Millis(DAY)));
-        assert_eq!(median(1, 3), None, "it is its own controller");
-        assert_eq!(median(1, 1), Some(Millis(365 * DAY)), "there is no other broker to wait for");
-        let clocks = Clocks::default();
-        assert!(!clocks.is_trusted(&env));
-        env.elapsed_secs.store(3600, Ordering::Relaxed);
-        assert!(clocks.is_trusted(&env));
+        env.now_ms.store(day * DAY, Ordering::Relaxed);
+        env
+    }
+
+    /// Returns the expiry time, timestamp and date of the first of these brokers, in days. It is the controller.
+    fn readings(days: &[i64]) -> ([i64; 3], Option<Doubt>) {
+        let (env, clocks) = (env_at(days[0]), Clocks::default());
+        let brokers = Reporters { controller: NodeId(0), registered: days.len(), active: days.len() };
+        let report = |(id, day)| clocks.compare(&env, NodeId(id), Millis(day * DAY), brokers);
+        let medians: Vec<_> = (0..).zip(days.iter().copied()).filter_map(report).collect();
+        clocks.learn(&env, Comparison::Made(*medians.last().unwrap()));
+        let all = [clocks.expiry_time(&env), clocks.timestamp(&env), clocks.date(&env)];
+        (all.map(|time| time.0 / DAY), clocks.doubt())
     }
 
     #[test]
-    fn a_clock_that_jumps_ahead_deletes_nothing() {
-        let controller = TestEnv::default();
-        let clocks = Clocks::default();
-        let now = 1000 * DAY;
-        let brokers = Reporters { controller: NodeId(9), registered: 3, active: 3 };
-        let compare = |id, says| clocks.compare(&controller, NodeId(id), Millis(says), brokers);
-        assert_eq!(compare(1, now + 10 * DAY), None, "one of three proves nothing");
-        assert_eq!(compare(2, now), Some(Millis(now)), "of two the one behind");
-        assert_eq!(compare(3, now + 5), Some(Millis(now + 5)));
-        let node = TestEnv::default();
-        node.now_ms.store(now, Ordering::Relaxed);
-        assert_eq!(clocks.now(&node), Millis(now), "nobody has said anything");
-        clocks.learn(&node, Millis(now));
-        node.now_ms.store(now + 10 * DAY, Ordering::Relaxed);
-        node.elapsed_secs.store(7, Ordering::Relaxed);
-        assert_eq!(clocks.now(&node), Millis(now + 7000), "it goes on by the others' time");
-        node.now_ms.store(now - DAY, Ordering::Relaxed);
-        assert_eq!(clocks.now(&node), Millis(now - DAY));
+    fn one_wrong_clock_neither_expires_early_nor_dates_back() {
+        let (ahead, behind) = (Some(Doubt::Ahead(864_000)), Some(Doubt::Behind(864_000)));
+        assert_eq!(readings(&[100]), ([100, 100, 100], None));
+        assert_eq!(readings(&[100, 90]), ([90, 100, 100], ahead));
+        assert_eq!(readings(&[100, 110]), ([100, 100, 110], behind));
+        assert_eq!(readings(&[100, 90, 100]), ([100, 100, 100], None));
+        assert_eq!(readings(&[100, 110, 100]), ([100, 100, 100], None));
+        assert_eq!(readings(&[90, 100, 100]), ([90, 100, 100], behind));
+        assert_eq!(readings(&[110, 100, 100]), ([100, 100, 110], ahead));
+    }
+
+    #[test]
+    fn the_first_broker_to_return_is_no_majority() {
+        let env = env_at(1);
+        let earlier = |controller, registered, active| {
+            let brokers = Reporters { controller: NodeId(controller), registered, active };
+            Clocks::default().compare(&env, NodeId(1), Millis(365 * DAY), brokers).map(|it| it.earlier)
+        };
+        assert_eq!(earlier(9, 3, 3), None, "the others are about to report");
+        assert_eq!(earlier(9, 3, 1), Some(Millis(DAY)));
+        assert_eq!(earlier(1, 3, 1), None, "it is its own controller");
+        assert_eq!(earlier(1, 1, 1), Some(Millis(365 * DAY)), "there is no other broker to wait for");
+    }
+
+    #[test]
+    fn the_wait_for_another_clock_is_reported_and_ends() {
+        let (env, clocks) = (env_at(1), Clocks::default());
+        let after = |seconds| {
+            env.elapsed_secs.store(seconds, Ordering::Relaxed);
+            clocks.learn(&env, Comparison::Pending);
+            (clocks.expiry_time(&env), clocks.doubt())
+        };
+        assert_eq!(after(1), (Millis(0), None));
+        assert_eq!(after(10), (Millis(0), Some(Doubt::Uncompared)));
+        assert_eq!(after(3600), (Millis(DAY), None));
+    }
+
+    #[test]
+    fn a_clock_that_jumps_between_heartbeats_does_no_harm() {
+        let (env, clocks) = (env_at(100), Clocks::default());
+        let now = Millis(100 * DAY);
+        clocks.learn(&env, Comparison::Made(Median { earlier: now, later: now }));
+        env.elapsed_secs.store(7, Ordering::Relaxed);
+        env.now_ms.store(110 * DAY, Ordering::Relaxed);
+        assert_eq!(clocks.expiry_time(&env), Millis(now.0 + 7000));
+        env.now_ms.store(90 * DAY, Ordering::Relaxed);
+        assert_eq!(clocks.date(&env), Millis(now.0 + 7000));
     }
 }

@@ -100,6 +100,8 @@ crate::metrics! {
         pub quorum_end: Gauge = "chronik_quorum_log_end_offset", "End of this node's metadata log";
         pub quorum_high_watermark: Gauge = "chronik_quorum_high_watermark",
             "End of the committed metadata, as far as this node knows";
+        pub clock_in_doubt: Gauge = "chronik_clock_in_doubt",
+            "Whether this node's clock differs from another's, or waits to be compared";
         pub quorum_waits_for_room: Gauge = "chronik_quorum_waits_for_room",
             "Whether the metadata log or a vote waits for room on a full disk";
         pub quorum_voters_behind: Gauge = "chronik_quorum_voters_behind",

@@ -155,7 +155,7 @@ impl Cluster {
         self.options.node_id
     }
 
-    /// Waits until this node's time may decide what has expired or is due.
+    /// Waits until this node's clock has been compared with another, before work that stores its time.
     pub async fn clock_trusted(&self) {
         while !self.clocks.is_trusted(&*self.env) {
             self.env.sleep(Duration::from_millis(self.options.heartbeat_interval_ms) / 4).await;

@@ -4,6 +4,7 @@
 //! `__transaction_state`, and [`share_state`] the share coordinator, over `__share_group_state`. All are pure:
 //! [`engine`] loads them, appends their records, and sends their replies once those are committed.
 
+mod ages;
 pub mod engine;
 pub mod group;
 mod ledger;

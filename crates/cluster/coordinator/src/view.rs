@@ -10,12 +10,14 @@ use chronik_types::{Millis, Offset, PartitionIndex, TopicId};
 /// How many more topics and partitions a request may name than the cluster has.
 const ENTRIES_SPARE: usize = 20_000;
 
-/// The time and cluster view for one event. The engine supplies both clocks. Wall-clock time goes into records; the
-/// monotonic clock drives timers and is never compared with another node's.
+/// The time and cluster view for one event. Dates go into records; the monotonic clock drives timers and timeouts, and
+/// is never compared with another node's. [`chronik_runtime::clocks`] says why there are two wall-clock times.
 #[derive(Clone, Copy)]
 pub struct EventContext<'a> {
-    /// The wall clock.
-    pub now: Millis,
+    /// The date of new state.
+    pub date: Millis,
+    /// The time by which state expires. It is never stored.
+    pub expiry_time: Millis,
     /// A clock that never goes back.
     pub clock: Millis,
     /// The cluster as this node sees it.

@@ -57,6 +57,7 @@ use chronik_raft::{Action, Event, QuorumDescription, QuorumState, Raft, Token};
 use chronik_runtime::blocking;
 use chronik_runtime::critical::{Critical, Locked};
 use chronik_runtime::env::Env;
+use chronik_runtime::clocks::Clocks;
 use chronik_runtime::metrics::Metrics;
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::{Changes, Wait, WaitOrDeadline};
@@ -95,6 +96,8 @@ pub struct Quorum {
     tasks: Arc<Tasks>,
     this: Weak<Quorum>,
     peers: Arc<Peers>,
+    /// The cluster's clocks, by which the controller dates its decisions.
+    pub clocks: Arc<Clocks>,
     image: ArcSwap<MetadataImage>,
     /// Notified when raft's role or leader changes, or this node becomes the active controller.
     leaders: Changes,
@@ -223,6 +226,7 @@ impl Quorum {
             tasks,
             this: this.clone(),
             peers,
+            clocks: Arc::default(),
             image: ArcSwap::new(image),
             leaders: Changes::default(),
             images: Changes::default(),
@@ -347,6 +351,7 @@ impl Quorum {
         metrics.controller_epoch.set(i64::from(state.raft.epoch().0));
         metrics.quorum_end.set(state.raft.log_end().0);
         metrics.quorum_high_watermark.set(state.raft.high_watermark().map_or(-1, |mark| mark.0));
+        metrics.clock_in_doubt.set(i64::from(self.clocks.doubt().is_some()));
         metrics.quorum_waits_for_room.set(i64::from(state.is_out_of_space()));
         let now = self.env.elapsed();
         let voters = state.raft.describe(now).map(|quorum| quorum.voters).unwrap_or_default();

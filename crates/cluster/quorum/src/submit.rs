@@ -100,7 +100,7 @@ impl Quorum {
                 controlling.prepare(&mut submitted.command, self.millis());
                 let command = submitted.command.clone();
                 let pending = Arc::clone(&submitted.pending);
-                if controlling.leader.submit_read(self.env.now(), command, pending) {
+                if controlling.leader.submit_read(self.clocks.timestamp(&*self.env), command, pending) {
                     controlling.conclude(&submitted.subject, self.millis());
                     return Self::deliver(state);
                 }
@@ -122,7 +122,7 @@ impl Quorum {
         let steps = if let Command::Balance(steps) = &command { Some(steps.clone()) } else { None };
         // Raft appends records of its own, such as voter changes, so the log end may have moved.
         controlling.leader.advance_end(state.raft.log_end());
-        let batch = controlling.leader.submit(self.env.now(), command, pending);
+        let batch = controlling.leader.submit(self.clocks.timestamp(&*self.env), command, pending);
         self.propose(state, subject, batch);
         if let Some(steps) = steps {
             self.conclude_balance(state, steps);
@@ -134,7 +134,7 @@ impl Quorum {
         let Some(controlling) = &mut state.controlling else { return };
         if let Some(subject) = controlling.backlog.unfinished.take() {
             controlling.leader.advance_end(state.raft.log_end());
-            let batch = controlling.leader.resume(self.env.now());
+            let batch = controlling.leader.resume(self.clocks.timestamp(&*self.env));
             self.propose(state, subject, batch);
         } else if let Some(submitted) = controlling.backlog.waiting.pop_front() {
             self.decide(state, submitted);

@@ -282,10 +282,7 @@ fn pick(cleaner: &Cleaner) -> Option<Job> {
         return None;
     }
     let mut dirty = cleaner.choosing.lock();
-    if !cleaner.clocks.is_trusted(&*cleaner.env) {
-        return None;
-    }
-    let now = cleaner.clocks.now(&*cleaner.env);
+    let now = cleaner.clocks.expiry_time(&*cleaner.env);
     let partitions = cleaner.checkpoints.partitions();
     partitions.visit(Work::Compaction, now, |partition| {
         let (log, next) = assess(cleaner, partition, now);
@@ -327,6 +324,7 @@ fn begin(
     let first_dirty = if is_catalog(&partition) { Offset::ZERO } else { log_to_clean.first_dirty };
     let range = LogToClean { first_dirty, ..*log_to_clean };
     let mut cleaning = partition.with_log(|log, _| log.begin_cleaning(&range, map, now)).flatten()?;
+    cleaning.date_horizons(cleaner.clocks.date(&*cleaner.env));
     let lag_max = Duration::from_millis(cleaner.config.load().replication.lag_max_ms);
     if let Some(offset) = partition.lowest_fetch_offset(cleaner.env.elapsed(), lag_max) {
         cleaning.keep_deletes_from(offset);

@@ -80,9 +80,9 @@ impl ProduceHook for Schedules {
     }
 
     fn admit(&self, arrival: &mut Arrival<'_>) -> Result<Route, Refused> {
-        // A delay counts from this time, so it is read from the clock by which the record is delivered.
+        // A delay counts from this time, so a clock that is behind or ahead must not set it.
         let cluster = &self.coordinators.cluster;
-        arrival.now = cluster.clocks.now(&*cluster.env);
+        arrival.now = cluster.clocks.timestamp(&*cluster.env);
         Ok(Route::Append)
     }
 

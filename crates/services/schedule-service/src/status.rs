@@ -162,7 +162,7 @@ impl Handle {
     }
 
     pub(crate) fn status(&self, cluster: &Cluster) -> Status {
-        let now = cluster.clocks.now(&*cluster.env);
+        let now = cluster.clocks.expiry_time(&*cluster.env);
         let progress = self.progress.lock();
         let late_from = progress.next_due.map(|due| due.max(progress.idle_at));
         let late_ms = late_from.map_or(0, |from| now.0.saturating_sub(from.0).max(0));

@@ -173,7 +173,7 @@ impl Sender {
         outcomes: &mut SortedMap<PartitionIndex, Outcome>,
     ) -> Result<(), Error> {
         let env = &*self.cluster.env;
-        let now = self.cluster.clocks.now(env);
+        let now = self.cluster.clocks.timestamp(env);
         let is_large =
             outbox.entries().next().is_some_and(|first| first.as_bytes().len() > target.round_bytes_max());
         let outbox = Arc::clone(outbox);

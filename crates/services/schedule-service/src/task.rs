@@ -135,7 +135,7 @@ async fn make_passes(
     let offsets = source.offsets()?;
     source.commit(offsets.log_end).await?;
     source.memory.wait_for(working_bytes).await;
-    let now = cluster.clocks.now(&*cluster.env);
+    let now = cluster.clocks.expiry_time(&*cluster.env);
     let store = Store::load(source, offsets.log_start, offsets.log_end, limits(schedules), now).await?;
     let mut task = Task {
         schedules,
@@ -204,7 +204,7 @@ fn limits(schedules: &Schedules) -> Limits {
 
 impl Task<'_> {
     fn now(&self) -> Millis {
-        let now = self.cluster.clocks.now(&*self.cluster.env);
+        let now = self.cluster.clocks.expiry_time(&*self.cluster.env);
         if chronik_types::planted!(DeliverScheduledEarly) {
             return Millis(now.0 + 1000);
         }

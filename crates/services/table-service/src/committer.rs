@@ -180,7 +180,7 @@ impl<'a> Committer<'a> {
                 policy: self.entry.policy,
                 requested: self.handle.state.lock().requests.requested(),
                 elapsed: tables.env().elapsed(),
-                now: tables.cluster.clocks.now(tables.env()),
+                now: tables.cluster.clocks.expiry_time(tables.env()),
             };
             match self.machine.step(std::mem::replace(&mut event, Event::Done), &input) {
                 Action::ListUncommitted => event = self.list_uncommitted().await,
@@ -328,7 +328,7 @@ impl<'a> Committer<'a> {
 
     async fn plan(&self) -> Plan {
         let table = Arc::clone(&self.table);
-        let now = self.tables.cluster.clocks.now(self.tables.env());
+        let now = self.tables.cluster.clocks.expiry_time(self.tables.env());
         let policy = self.entry.policy;
         let plan = self.tables.files.compute(move || maintenance::plan(&table, &policy, now)).await;
         let problem = plan.as_ref().err().filter(|_| policy.is_maintained).map(ToString::to_string);
@@ -432,7 +432,7 @@ impl<'a> Committer<'a> {
         let env = self.tables.env();
         change.properties.extend(progress.iter().flat_map(Progress::properties));
         let table = Arc::clone(&self.table);
-        let now = self.tables.cluster.clocks.now(env);
+        let now = self.tables.cluster.clocks.timestamp(env);
         let random = env.random();
         let prepared = self.tables.files.compute(move || table.prepare(change, now, random)).await;
         self.tables.files.put(prepared.objects).await?;
@@ -458,7 +458,7 @@ impl<'a> Committer<'a> {
             Client::new(tables, outside)?.commit(name, &before.metadata, &updates).await?
         } else {
             let former = self.entry.metadata.clone();
-            let now = tables.cluster.clocks.now(tables.env());
+            let now = tables.cluster.clocks.timestamp(tables.env());
             let apply = move || {
                 let metadata = before.metadata.apply(&updates, former.as_deref(), now);
                 (metadata.encode(), metadata)

@@ -137,7 +137,7 @@ fn expired_end(
     (topic_id, at): (TopicId, usize),
     Limits { ms, bytes }: Limits,
 ) -> Option<Offset> {
-    let now = tables.cluster.clocks.now(tables.env());
+    let now = tables.cluster.clocks.expiry_time(tables.env());
     partition.with_log(|log, high_watermark| {
         let start = log.local_start_offset();
         if log.start_offset() >= start {

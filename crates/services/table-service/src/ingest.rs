@@ -151,7 +151,7 @@ impl Tables {
         due: VecDeque<(PartitionIndex, Offset)>,
     ) -> Result<Ingested, Failure> {
         let _permit = self.rounds.acquire().await;
-        let began = self.cluster.clocks.now(self.env());
+        let began = self.cluster.clocks.timestamp(self.env());
         let has_rows = table.data_files().next().is_some();
         let before = progress.positions.clone();
         let mut ingest = Ingest::new(self, handle, (table, config), progress);

@@ -150,7 +150,7 @@ impl Tables {
         // The files of other engines become garbage only with time.
         objects.retain(|object| is_garbage(object, Millis(i64::MAX)));
         let (garbage, young): (Vec<_>, Vec<_>) =
-            objects.into_iter().partition(|one| is_garbage(one, self.env().now()));
+            objects.into_iter().partition(|one| is_garbage(one, self.cluster.clocks.expiry_time(self.env())));
         self.files.delete(&garbage).await?;
         Ok(Removals::of(&table.metadata.properties)?.erasure.is_none_or(|erasure| {
             table.metadata.snapshots.iter().all(|snapshot| snapshot.sequence_number >= erasure.sequence)

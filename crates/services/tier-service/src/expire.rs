@@ -31,7 +31,7 @@ impl Job {
                 let uploaded_end =
                     if chronik_types::planted!(CountUploadedTwice) { lineage.start } else { uploaded_end };
                 let local = Local { start, high_watermark, bytes_not_uploaded: log.size_from(uploaded_end) };
-                let now = tiering.cluster.clocks.now(tiering.env());
+                let now = tiering.cluster.clocks.expiry_time(tiering.env());
                 (planner::expire(segments, &lineage, local, limits, now), lineage.clone())
             }))
         };

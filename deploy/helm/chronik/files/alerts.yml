@@ -89,6 +89,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} can neither vote nor follow the metadata: the disk of its metadata log is full"
           todo: "Make room; the node goes on by itself"
+      - alert: ChronikClockInDoubt
+        expr: chronik_clock_in_doubt > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "The clock of {{ $labels.instance }} differs from another node's, or waits to be compared: retention and schedules may be late"
+          todo: "chronik doctor says which; synchronize the clocks, or start another broker"
       - alert: ChronikReplicasNotServed
         expr: chronik_partitions_offline > 0
         labels: { severity: page }

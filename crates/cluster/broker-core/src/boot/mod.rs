@@ -17,7 +17,6 @@ use chronik_replica::fetch_sessions::FetchSessions;
 use chronik_replica::partitions::Partitions;
 use chronik_replica::settings::Settings;
 use chronik_runtime::budget::Budget;
-use chronik_runtime::clocks::Clocks;
 use chronik_runtime::critical::Critical;
 use chronik_runtime::env::Env;
 use chronik_runtime::health::Health;
@@ -146,7 +145,7 @@ impl BrokerCore {
         let checkpoints =
             Checkpoints::new(Arc::clone(&partitions), Arc::clone(&dirs), metadata_dir, metadata_log);
         let checkpoints = Arc::new(checkpoints);
-        let clocks = Arc::new(Clocks::default());
+        let clocks = Arc::clone(&quorum.clocks);
         let cleaner = Cleaner::new(
             Arc::clone(&env),
             Arc::clone(&tasks),

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_metadata::cluster::{Heartbeat, LogEnd, LogReport};
-use chronik_runtime::clocks::Reporters;
+use chronik_runtime::clocks::{Comparison, Median, Reporters};
 use chronik_runtime::health::{Assessment, Report};
 use chronik_types::{Millis, Offset};
 use chronik_wire::messages::broker_heartbeat_request::ReplicaLogEnd;
@@ -68,7 +68,8 @@ impl ControllerRequest for BrokerHeartbeatRequest {
                 is_unreachable: assessment.is_unreachable,
                 metadata_end_offset: failure_timeout.map_or(Offset(0), |_| cluster.image().end),
                 // -1 tells a broker that has sent its clock to wait for the median.
-                clock_ms: clock.map_or(-i64::from(self.clock_ms > 0), |clock| clock.0),
+                clock_ms: clock.map_or(-i64::from(self.clock_ms > 0), |clock| clock.earlier.0),
+                later_clock_ms: clock.map_or(0, |clock| clock.later.0),
                 ..Default::default()
             },
             Err(code) => BrokerHeartbeatResponse { error_code: code, ..Default::default() },
@@ -110,7 +111,7 @@ fn duration(ms: i32) -> Duration {
 
 /// Records the broker's clock and returns the cluster's median time. `None` if the heartbeat carries no clock, or is
 /// not from the broker's current registration.
-fn compare_clocks(cluster: &Cluster, request: &BrokerHeartbeatRequest) -> Option<Millis> {
+fn compare_clocks(cluster: &Cluster, request: &BrokerHeartbeatRequest) -> Option<Median> {
     let image = cluster.image();
     // The clock of a heartbeat that will be refused must not count.
     let broker = image.state.broker(request.broker_id);
@@ -126,7 +127,7 @@ fn compare_clocks(cluster: &Cluster, request: &BrokerHeartbeatRequest) -> Option
     let median =
         cluster.clocks.compare(&*cluster.env, request.broker_id, Millis(request.clock_ms), brokers)?;
     if cluster.quorum.is_controlling() {
-        cluster.clocks.learn(&*cluster.env, median);
+        cluster.clocks.learn(&*cluster.env, Comparison::Made(median));
     }
     Some(median)
 }

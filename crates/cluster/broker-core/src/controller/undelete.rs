@@ -80,11 +80,11 @@ pub(crate) async fn expire(cluster: Arc<Cluster>) {
         known = if is_cheap { all() } else { blocking::in_place(env, all) };
         drop(image);
         let kept_ms = cluster.config().undelete.kept_ms;
-        let now = cluster.clocks.is_trusted(env).then(|| cluster.clocks.now(env));
+        let now = cluster.clocks.expiry_time(env);
         let is_over = |(kept, noticed): (Option<(Millis, u64)>, Duration)| {
             let (deleted_at, promised_ms) = kept.unzip();
             let kept_ms = kept_ms.max(promised_ms.unwrap_or(0));
-            deleted_at.zip(now).is_some_and(|(then, now)| then.0.saturating_add_unsigned(kept_ms) <= now.0)
+            deleted_at.is_some_and(|then| then.0.saturating_add_unsigned(kept_ms) <= now.0)
                 || env.elapsed().saturating_sub(noticed) >= Duration::from_millis(kept_ms)
         };
         let expired: Vec<_> = known.iter().filter(|(_, times)| is_over(**times)).map(|(id, _)| *id).collect();

@@ -175,7 +175,7 @@ fn append(
     if ending.marker.coordinator_epoch >= 0 && writer != Writer::Clients && !is_open() {
         return Ok(None);
     }
-    let now = coordinators.cluster.clocks.now(&*coordinators.cluster.env);
+    let now = coordinators.cluster.clocks.timestamp(&*coordinators.cluster.env);
     let coordinator_epoch =
         ending.marker.coordinator_epoch.max(foreign_epoch(coordinators, &partition, ending));
     let mut batch = EndTxnMarker { coordinator_epoch, ..ending.marker }.batch(

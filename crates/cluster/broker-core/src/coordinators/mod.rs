@@ -24,9 +24,10 @@ use chronik_coordinator::group::Groups;
 use chronik_coordinator::transaction::TransactionShard;
 use chronik_metadata::image::MetadataImage;
 use chronik_replica::partition::Partition;
+use chronik_runtime::clocks::Clocks;
 use chronik_runtime::env::Env;
 use chronik_runtime::owner::Party;
-use chronik_types::{ErrorCode, Millis, PartitionIndex, TopicId};
+use chronik_types::{ErrorCode, PartitionIndex, TopicId};
 
 use crate::cluster::Cluster;
 use crate::coordinators::topics::{CoordinatorTopic, CoordinatorTopics, partition_of};
@@ -81,8 +82,8 @@ impl Broker for Coordinators {
         &self.cluster.env
     }
 
-    fn now(&self) -> Millis {
-        self.cluster.clocks.now(&*self.cluster.env)
+    fn clocks(&self) -> &Clocks {
+        &self.cluster.clocks
     }
 
     fn image(&self) -> Arc<MetadataImage> {

@@ -124,15 +124,7 @@ fn retention(replicas: &Arc<Replicas>) {
     }
     let mut blocked = BlockedRetention::new();
     let mut unchecked = Vec::new();
-    if !replicas.cluster.clocks.is_trusted(&*replicas.cluster.env) {
-        if replicas.cluster.env.elapsed() > Duration::from_mins(1) {
-            tracing::warn!(
-                "retention waits, for an hour at most, until this node's clock is compared with another: start the other brokers"
-            );
-        }
-        return;
-    }
-    let now = || replicas.cluster.clocks.now(&*replicas.cluster.env);
+    let now = || replicas.cluster.clocks.expiry_time(&*replicas.cluster.env);
     replicas.partitions.visit(Work::Retention, now(), |partition| {
         if partition.dir().is_unusable() {
             return if partition.dir().is_offline() { Next::Idle } else { Next::Again };
@@ -249,10 +241,7 @@ fn flush(replicas: &Arc<Replicas>) {
 }
 
 fn expire_producers(replicas: &Arc<Replicas>) {
-    if !replicas.cluster.clocks.is_trusted(&*replicas.cluster.env) {
-        return;
-    }
-    let now = replicas.cluster.clocks.now(&*replicas.cluster.env);
+    let now = replicas.cluster.clocks.expiry_time(&*replicas.cluster.env);
     replicas.partitions.visit(Work::Producers, now, |partition| {
         let deadline = partition.with_log(|log, _| {
             log.expire_producers(now);

@@ -18,6 +18,7 @@ use chronik_client::peers::Purpose;
 use chronik_config::Endpoint;
 use chronik_metadata::cluster::{Broker, CHRONIK_FEATURE, PartitionKey, SUPPORTED_FEATURES, TIER_FEATURE};
 use chronik_metadata::image::MetadataImage;
+use chronik_runtime::clocks::{Comparison, Median};
 use chronik_runtime::blocking;
 use chronik_runtime::health::{Assessment, tick_interval};
 use chronik_runtime::wait::{Wait, unless};
@@ -344,11 +345,7 @@ impl Lifecycle {
                     self.cluster.end_doubt(was_overdue);
                 }
                 *self.cluster.health.assessment.lock() = Some((assessment(&answer), sent));
-                if answer.clock_ms > 0 {
-                    self.cluster.clocks.learn(&*self.cluster.env, Millis(answer.clock_ms));
-                } else if answer.clock_ms == 0 {
-                    self.cluster.clocks.trust_own();
-                }
+                self.cluster.clocks.learn(&*self.cluster.env, comparison(&answer));
                 Some(answer)
             }
             ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered => {
@@ -610,6 +607,16 @@ fn millis(duration: Duration) -> i32 {
 }
 
 /// Extracts the health assessment from a heartbeat response. It is empty with a Kafka controller.
+fn comparison(answer: &BrokerHeartbeatResponse) -> Comparison {
+    // A controller of 1.0.0 sends only the earlier clock.
+    let later = Millis(answer.later_clock_ms.max(answer.clock_ms));
+    match answer.clock_ms {
+        ..0 => Comparison::Pending,
+        0 => Comparison::Unsupported,
+        earlier => Comparison::Made(Median { earlier: Millis(earlier), later }),
+    }
+}
+
 fn assessment(answer: &BrokerHeartbeatResponse) -> Assessment {
     Assessment {
         peer_sync_latency: u64::try_from(answer.peer_sync_latency_ms).ok().map(Duration::from_millis),

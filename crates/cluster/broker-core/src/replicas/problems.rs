@@ -47,6 +47,9 @@ impl Replicas {
             let text = format!("its coordinator refuses changes that are too large for {partition}");
             add(text, "raise max.message.bytes of that topic, and segment.bytes if that is lower");
         }
+        if let Some(doubt) = self.cluster.clocks.doubt() {
+            add(doubt.to_string(), doubt.remedy());
+        }
         if self.cluster.quorum.waits_for_room() {
             add("its metadata log waits for room on a full disk".to_owned(), "free disk space");
         }

@@ -23,6 +23,7 @@ use std::sync::Arc;
 use chronik_config::BrokerConfig;
 use chronik_metadata::image::MetadataImage;
 use chronik_replica::partition::Partition;
+use chronik_runtime::clocks::Clocks;
 use chronik_runtime::env::Env;
 use chronik_runtime::pending_reply::{PendingReply, Responder};
 use chronik_types::{ErrorCode, Millis, Name, PartitionIndex, SortedSet, TopicId};
@@ -133,8 +134,8 @@ pub trait Coordinator: Send + Sized + 'static {
 pub trait Broker: Send + Sync + 'static {
     /// The environment.
     fn env(&self) -> &Arc<dyn Env>;
-    /// Returns the broker's wall-clock time.
-    fn now(&self) -> Millis;
+    /// Returns what the broker knows of the cluster's clocks.
+    fn clocks(&self) -> &Clocks;
     /// The cluster as this broker knows it.
     fn image(&self) -> Arc<MetadataImage>;
     /// Returns the current broker configuration.

@@ -151,7 +151,7 @@ impl Context<'_> {
             "the fence against former leaders outlives a reset"
         );
         let snapshot =
-            Snapshot { created: self.at.now, written: self.at.now, updates: 0, at: self.offset, ..snapshot };
+            Snapshot { created: self.at.date, written: self.at.date, updates: 0, at: self.offset, ..snapshot };
         Change::Snapshot(self.key.clone(), Some(snapshot))
     }
 

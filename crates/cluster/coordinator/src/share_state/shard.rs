@@ -170,7 +170,7 @@ impl Coordinator for ShareStates {
             self.next_cold_snapshots = Millis(at.clock.0 + self.options.cold_snapshot_interval_ms);
             // These topics were deleted while the partition had no coordinator, or their tombstones were refused.
             self.delete(|topic| at.view.topic_by_id(topic).is_none());
-            self.snapshot_cold(at.now);
+            self.snapshot_cold(at.date);
         }
         if self.next_prune <= at.clock {
             self.next_prune = Millis(at.clock.0 + self.options.prune_interval_ms);

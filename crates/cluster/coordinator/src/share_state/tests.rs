@@ -57,7 +57,7 @@ fn lead(machine: Machine<ShareState>, end: usize, now: Millis) -> ShareStates {
     let mut config = BrokerConfig::resolve(&Layers::none());
     config.shares.state.updates_per_snapshot = 3;
     let end = Offset(end as i64);
-    let at = EventContext { now, clock: now, view: &Partitions(0) };
+    let at = EventContext { date: now, expiry_time: now, clock: now, view: &Partitions(0) };
     ShareStates::lead(
         &config,
         1000,
@@ -107,7 +107,7 @@ impl World {
     }
 
     fn ask<C: StateCall>(&mut self, partition: i32, call: C) -> Result<C::Reply, ErrorCode> {
-        let at = EventContext { now: self.now, clock: self.now, view: &self.view };
+        let at = EventContext { date: self.now, expiry_time: self.now, clock: self.now, view: &self.view };
         self.shard.handle(
             &at,
             StateRequest { key: key(partition), call: call.into() },
@@ -119,7 +119,7 @@ impl World {
 
     fn fire_timers(&mut self) {
         self.now.0 += INTERVAL_MS;
-        self.shard.tick(&EventContext { now: self.now, clock: self.now, view: &self.view });
+        self.shard.tick(&EventContext { date: self.now, expiry_time: self.now, clock: self.now, view: &self.view });
     }
 
     fn pass_interval(&mut self) {
@@ -286,7 +286,7 @@ fn nothing_is_pruned_for_snapshots_that_are_not_committed() {
     world.reload();
     world.fire_timers();
     assert_eq!(world.shard.actions(), []);
-    world.shard.refused(&EventContext { now: world.now, clock: world.now, view: &world.view });
+    world.shard.refused(&EventContext { date: world.now, expiry_time: world.now, clock: world.now, view: &world.view });
     world.ask(0, write(3, 0, &[])).unwrap();
     assert_eq!(world.kinds(), "Suuu");
 }

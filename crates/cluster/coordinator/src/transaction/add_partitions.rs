@@ -27,11 +27,14 @@ impl<T> Transactions<T> {
         let mut next = Transaction {
             previous_id: known.producer.id,
             status: Status::Ongoing,
-            updated: at.now,
-            started: if is_open { known.started } else { at.now },
+            updated: at.date,
+            started: if is_open { known.started } else { at.date },
             client_version: if request.inclusion == Inclusion::AddV2 { 2 } else { 0 },
             ..known.clone()
         };
+        if !is_open {
+            self.began.insert(request.id.clone(), at.clock);
+        }
         next.partitions.extend(request.partitions);
         if let Err(Some(token)) = self.write(&request.id, vec![next], Some((token, done))) {
             self.reply(token, TransactionReply::Partitions(vec![ErrorCode::UnknownServerError; count]));

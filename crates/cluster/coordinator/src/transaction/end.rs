@@ -69,8 +69,8 @@ impl<T> Transactions<T> {
             previous_id: known.producer.id,
             next_id,
             status: prepared,
-            updated: at.now,
-            started: if known.status == Status::Ongoing { known.started } else { at.now },
+            updated: at.date,
+            started: if known.status == Status::Ongoing { known.started } else { at.date },
             client_version: if request.raises_epoch { 2 } else { 0 },
             ..known.clone()
         };
@@ -91,7 +91,7 @@ impl<T> Transactions<T> {
     ) {
         let mut steps = vec![prepared];
         if steps[0].partitions.is_empty() {
-            steps.push(steps[0].completed(at.now));
+            steps.push(steps[0].completed(at.date));
         }
         if let Err(Some(token)) = self.write(id, steps, caller) {
             self.refuse(token, ErrorCode::UnknownServerError);
@@ -111,7 +111,7 @@ impl<T> Transactions<T> {
             previous_id: known.producer.id,
             next_id: NO_ID,
             status: Status::PrepareAbort,
-            updated: at.now,
+            updated: at.date,
             client_version: if is_newer { 2 } else { 0 },
             ..known.clone()
         };
@@ -121,11 +121,11 @@ impl<T> Transactions<T> {
     ///
     /// Returns whether there may be more than it has aborted.
     pub(super) fn abort_timed_out(&mut self, at: &EventContext<'_>) -> bool {
-        let is_late = |transaction: &Transaction| {
-            let deadline = transaction.started.0.saturating_add(i64::from(transaction.timeout_ms));
-            transaction.status == Status::Ongoing && deadline < at.now.0
+        let is_late = |id: &Name, transaction: &Transaction| {
+            let open_ms = || self.began.get(id).map_or(0, |began| at.clock.0.saturating_sub(began.0));
+            transaction.status == Status::Ongoing && open_ms() > i64::from(transaction.timeout_ms)
         };
-        let late = self.state().iter().filter(|(id, found)| is_late(found) && !self.suspended.contains(*id));
+        let late = self.state().iter().filter(|(id, found)| is_late(id, found) && !self.suspended.contains(*id));
         let late = late.take(ABORTS_MAX).map(|(id, found)| (id.clone(), found.clone()));
         let late: Vec<(Name, Transaction)> = late.collect();
         let has_more = late.len() == ABORTS_MAX;
@@ -143,7 +143,7 @@ impl<T> Transactions<T> {
     pub(super) fn markers_written(&mut self, at: &EventContext<'_>, id: &Name, producer: Producer, token: T) {
         let known = self.state().get(id);
         let known = known.filter(|known| known.status.is_prepared() && known.producer == producer);
-        match known.map(|known| known.completed(at.now)) {
+        match known.map(|known| known.completed(at.date)) {
             None => self.reply(token, TransactionReply::Done),
             Some(completed) => {
                 if let Err(Some(token)) =

@@ -40,7 +40,7 @@ impl<T> Transactions<T> {
             timeout_ms: i64::from(request.timeout_ms).min(self.options.timeout_max_ms).max(1) as i32,
             status,
             partitions: SortedSet::new(),
-            updated: at.now,
+            updated: at.date,
             started: Millis::NONE,
             client_version: IMPORTED_VERSION,
         };
@@ -79,7 +79,7 @@ impl<T> Transactions<T> {
         let producer = Producer { id, epoch: ProducerEpoch(0) };
         let previous_id = known.producer.id;
         let aborted =
-            Transaction { producer, previous_id, status: Status::CompleteAbort, updated: at.now, ..known };
+            Transaction { producer, previous_id, status: Status::CompleteAbort, updated: at.date, ..known };
         self.former_epochs.insert(request.id.clone(), request.producer.epoch);
         let change = Change { id: request.id.clone(), transaction: Some(aborted) };
         self.ledger.write(&[change], Some((token, TransactionReply::Producer(Some(producer)))));

@@ -69,7 +69,7 @@ impl<T> Transactions<T> {
                         producer
                     }
                 };
-                let now = Transaction { producer, ..idle(&known, request.timeout_ms, at.now) };
+                let now = Transaction { producer, ..idle(&known, request.timeout_ms, at.date) };
                 self.answer_producer(&request, now, token);
             }
         }
@@ -84,7 +84,7 @@ impl<T> Transactions<T> {
             timeout_ms: request.timeout_ms,
             status: Status::Empty,
             partitions: SortedSet::new(),
-            updated: at.now,
+            updated: at.date,
             started: Millis::NONE,
             client_version: 0,
         };

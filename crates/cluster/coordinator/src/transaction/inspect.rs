@@ -8,7 +8,7 @@ use crate::view::EventContext;
 impl<T> Transactions<T> {
     pub(super) fn list(&mut self, at: &EventContext<'_>, request: &List, token: T) {
         let is_wanted = |transaction: &Transaction| {
-            let age_ms = at.now.0.saturating_sub(transaction.started.0);
+            let age_ms = at.date.0.saturating_sub(transaction.started.0);
             request.statuses.as_ref().is_none_or(|statuses| statuses.contains(&transaction.status))
                 && request.older_than_ms.is_none_or(|least| age_ms > least)
         };

@@ -9,6 +9,7 @@ use chronik_types::{ErrorCode, Millis, Name, Offset, ProducerEpoch, SortedMap, S
 use super::requests::{Describe, Inclusion, Markers, TransactionReply, TransactionRequest};
 use super::state::{Change, NO_ID, Status, Transaction, TransactionState};
 use super::waiting::{WaitingRequests, waits_for};
+use crate::ages::Ages;
 use crate::ledger::{Ledger, Log};
 use crate::machine::{Machine, State};
 use crate::view::EventContext;
@@ -28,6 +29,9 @@ pub struct Transactions<T> {
     pub(super) ledger: Ledger<TransactionState, T, TransactionReply>,
     /// The previous epoch of each transactional id, used to recognize retries.
     pub(super) former_epochs: SortedMap<Name, ProducerEpoch>,
+    /// When the latest transaction of each id began, on the monotonic clock. Every open one has an entry.
+    pub(super) began: SortedMap<Name, Millis>,
+    ages: Ages,
     /// Prepared transactions, each with the offset that must be committed before its markers are sent.
     prepared: VecDeque<(Offset, Name)>,
     /// Requests that wait for a transaction's end.
@@ -50,11 +54,16 @@ impl<T> Transactions<T> {
     ) -> Self {
         let prepared = machine.state().iter().filter(|(_, transaction)| transaction.status.is_prepared());
         let prepared = prepared.map(|(id, _)| (log.end, id.clone())).collect();
+        let open = machine.state().iter().filter(|(_, transaction)| transaction.status == Status::Ongoing);
+        let age_ms = |started: Millis| at.expiry_time.0.saturating_sub(started.0).max(0);
+        let began = open.map(|(id, open)| (id.clone(), Millis(at.clock.0 - age_ms(open.started)))).collect();
         let mut shard = Transactions {
             options,
             batch_bytes_max,
             ledger: Ledger::new(machine, log),
             former_epochs: SortedMap::new(),
+            began,
+            ages: Ages::default(),
             prepared,
             parked: WaitingRequests::new(),
             next_timeout_check: Millis(0),
@@ -249,16 +258,19 @@ impl<T> Transactions<T> {
 
     /// Returns whether there may be more than it has forgotten.
     fn forget_unused(&mut self, at: &EventContext<'_>) -> bool {
-        let is_unused = |transaction: &Transaction| {
+        let unused = self.ledger.machine().state().iter().filter(|(id, transaction)| {
             let is_idle = !transaction.status.is_prepared() && transaction.status != Status::Ongoing;
-            is_idle && at.now.0.saturating_sub(transaction.updated.0) >= self.options.id_expiration_ms
-        };
-        let unused = self.state().iter().filter(|(_, transaction)| is_unused(transaction));
+            is_idle && self.ages.age_ms(at, id, transaction.updated) >= self.options.id_expiration_ms
+        });
         let unused: SortedSet<Name> = unused.take(FORGOTTEN_MAX).map(|(id, _)| id.clone()).collect();
         let has_more = unused.len() == FORGOTTEN_MAX;
+        if !has_more {
+            self.ages.end_check();
+        }
         for id in unused {
             debug_assert!(!self.is_ending(&id), "an id is kept until its markers are written");
             self.former_epochs.remove(&id);
+            self.began.remove(&id);
             self.ledger.write(&[Change { id, transaction: None }], None);
         }
         has_more

@@ -72,14 +72,15 @@ impl Job {
             cleaner.load_factor,
             tiering.env().random(),
         );
-        let now = tiering.cluster.clocks.now(tiering.env());
+        let now = tiering.cluster.clocks.expiry_time(tiering.env());
         let dirty = first_dirty..cleanable[cleanable.len() - 1].end;
         let delay_ms = i64::try_from(tiering.setting(|tier| tier.replace_delay_ms)).unwrap_or(i64::MAX);
-        let (cleaning, local_start) = self
+        let (mut cleaning, local_start) = self
             .with_log(move |log, _| {
                 Ok((log.begin_remote_cleaning(dirty, map, now, delay_ms), log.local_start_offset()))
             })
             .await?;
+        cleaning.date_horizons(tiering.cluster.clocks.date(tiering.env()));
         // The aborted transactions of offsets that are neither local nor among the spans would be missed.
         if spans.windows(2).any(|pair| pair[0].end != pair[1].start && pair[0].end < local_start)
             || spans.last().is_none_or(|last| last.end < local_start)
@@ -99,7 +100,7 @@ impl Job {
         spans: &'a [Span],
         limit: Offset,
     ) -> Option<(Offset, &'a [Span])> {
-        let now = self.tiering.cluster.clocks.now(self.tiering.env());
+        let now = self.tiering.cluster.clocks.expiry_time(self.tiering.env());
         let after =
             |span: &Span, lag_ms: u64| Millis(span.segment.max_timestamp.0.saturating_add_unsigned(lag_ms));
         let mut next = lineage.start;

@@ -39,7 +39,10 @@ pub(crate) struct Rules {
     pub(crate) epoch_starts: SortedSet<Offset>,
     /// The end offset of the range being cleaned.
     pub(crate) upper: Offset,
+    /// The time by which delete horizons have passed.
     pub(crate) now: Millis,
+    /// The time from which new delete horizons count.
+    pub(crate) date: Millis,
     /// `delete.retention.ms`.
     pub(crate) delete_retention_ms: i64,
     /// Tombstones and markers at or after this offset are kept, regardless of their delete horizon.
@@ -102,7 +105,7 @@ impl Rules {
         }
         let mut builder = BatchBuilder::like(header, Compression::of(old_codec.unwrap_or(codec)));
         if wants_horizon {
-            builder = builder.delete_horizon(Millis(self.now.0.saturating_add(self.delete_retention_ms)));
+            builder = builder.delete_horizon(Millis(self.date.0.saturating_add(self.delete_retention_ms)));
         }
         for (record, _) in Records::new(header, &body).zip(is_kept).filter(|(_, is_kept)| *is_kept) {
             builder.push_kept(&record?);

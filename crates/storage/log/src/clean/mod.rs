@@ -127,6 +127,11 @@ enum Pause {
 }
 
 impl Cleaning {
+    /// Lets new delete horizons count from `date`, since the time by which old ones have passed may be behind.
+    pub fn date_horizons(&mut self, date: chronik_types::Millis) {
+        self.rules.date = date;
+    }
+
     /// Returns the log's generation at the time the job was created.
     pub fn generation(&self) -> u64 {
         self.generation

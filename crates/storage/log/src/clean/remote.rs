@@ -31,6 +31,11 @@ pub struct RemoteCleaning {
 }
 
 impl RemoteCleaning {
+    /// Lets new delete horizons count from `date`, since the time by which old ones have passed may be behind.
+    pub fn date_horizons(&mut self, date: chronik_types::Millis) {
+        self.rules.date = date;
+    }
+
     pub(crate) fn new(
         log: &Log,
         first_dirty: Offset,

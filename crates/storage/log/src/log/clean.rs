@@ -177,6 +177,7 @@ impl Log {
             epoch_starts: epochs.map(|&(_, start)| start).collect(),
             upper,
             now,
+            date: now,
             delete_retention_ms: self.options.delete_retention_ms,
             keep_deletes_from: upper,
             by_value: None,

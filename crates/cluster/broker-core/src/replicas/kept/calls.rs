@@ -47,7 +47,7 @@ async fn recover(replicas: Arc<Replicas>, id: TopicId) -> Result<Vec<KeptReplica
         let partition = log.partition;
         let dirs = Arc::clone(&replicas.dirs);
         let options = Arc::clone(&options);
-        let now = cluster.clocks.now(&*cluster.env);
+        let now = cluster.clocks.timestamp(&*cluster.env);
         match cluster.run_maintenance(move || log.recover(&dirs[log.dir], successor, &options, now)).await {
             Ok(end) => found.extend(end.map(|end| KeptReplica {
                 partition,
@@ -71,7 +71,7 @@ fn abort(replicas: &Replicas, id: TopicId) -> Vec<Led> {
     let abort_in = |index| {
         let partition = replicas.partitions.get(kept.next_id, index)?;
         let (aborted, offsets) =
-            partition.abort_transactions(kept.leader_epoch, cluster.clocks.now(&*cluster.env)).ok()?;
+            partition.abort_transactions(kept.leader_epoch, cluster.clocks.timestamp(&*cluster.env)).ok()?;
         partition.sync(&cluster.env);
         Some(Led {
             partition: index,

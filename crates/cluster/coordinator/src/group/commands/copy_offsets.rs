@@ -111,7 +111,7 @@ impl<T> GroupShard<T> {
                 offset,
                 leader_epoch,
                 metadata,
-                commit_timestamp: at.now.0,
+                commit_timestamp: at.date.0,
                 expire_timestamp: -1,
                 topic_id: topic.id,
                 is_copied: !is_last,

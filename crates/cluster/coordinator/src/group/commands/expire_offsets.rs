@@ -9,7 +9,6 @@ use chronik_runtime::panics;
 use chronik_types::Millis;
 use chronik_types::Name;
 
-use super::offset_commit::is_expired;
 use super::offset_delete::tombstone;
 use super::rebalance::after;
 use crate::group::kind::Existing;
@@ -33,6 +32,7 @@ impl<T> GroupShard<T> {
             }
         }
         if self.expiring.is_empty() {
+            self.ages.end_check();
             self.schedule_expiry(at);
         } else {
             self.timers.set(Timer::Expiry, at.clock);
@@ -48,6 +48,7 @@ impl<T> GroupShard<T> {
         let mut changes = Vec::new();
         let pending = self.pending_partitions(name);
         let mut all = pending.is_empty();
+        let mut ages = std::mem::take(&mut self.ages);
         let is_subscribed = self.subscriptions(name);
         for (topic, partition, value) in self.state().offsets(name).into_iter().flat_map(|of| of.iter()) {
             let base = self.expiry_base(name, Millis(value.commit_timestamp));
@@ -55,12 +56,19 @@ impl<T> GroupShard<T> {
                 Some(of) => base.filter(|_| !of.state.is_read_only()).map(|base| base.max(of.since)),
                 None => base,
             };
-            let retention_ms = self.options.offsets_retention_ms;
+            let is_expired = |base| match value.expire_timestamp {
+                ..0 => ages.age_ms(at, name, base) >= self.options.offsets_retention_ms,
+                // The client has chosen the retention.
+                end => {
+                    let committed = Millis(value.commit_timestamp);
+                    ages.age_ms(at, name, committed) >= end.saturating_sub(committed.0)
+                }
+            };
             let is_pending = || {
                 pending.contains(&(topic.clone(), partition))
                     && !chronik_types::planted!(ExpirePendingOffsets)
             };
-            let expires = base.is_some_and(|base| is_expired(value, base, at.now, retention_ms))
+            let expires = base.is_some_and(is_expired)
                 && !is_subscribed(topic)
                 && !is_pending();
             if expires {
@@ -70,6 +78,7 @@ impl<T> GroupShard<T> {
             }
         }
         drop(is_subscribed);
+        self.ages = ages;
         self.write_many(changes);
         if all && self.may_expire(name) {
             self.forget_group(name);

@@ -49,7 +49,7 @@ impl<T> GroupShard<T> {
             if !is_unknown && !exists {
                 return self.refuse_join(token, ErrorCode::UnknownMemberId, "".into());
             }
-            let group = ClassicGroup::new(at.now);
+            let group = ClassicGroup::new(at.date);
             let record = group.record(&name);
             self.classic.insert(name.clone(), group);
             if !exists {

@@ -99,7 +99,7 @@ impl<T> GroupShard<T> {
         left: &ConsumerGroup,
         rebalances: bool,
     ) {
-        let mut classic = ClassicGroup::new(at.now);
+        let mut classic = ClassicGroup::new(at.date);
         assert!(
             left.members.values().all(|member| member.is_classic()),
             "a classic group has only classic members"

@@ -94,7 +94,7 @@ impl<T> GroupShard<T> {
         let expiry = if request.retention_time_ms < 0 {
             -1
         } else {
-            at.now.0.saturating_add(request.retention_time_ms)
+            at.date.0.saturating_add(request.retention_time_ms)
         };
         for (topic, partition) in partitions(request) {
             if is_too_long(metadata(partition), self.options.offset_metadata_max_bytes) {
@@ -111,7 +111,7 @@ impl<T> GroupShard<T> {
                 offset: partition.committed_offset,
                 leader_epoch: partition.committed_leader_epoch,
                 metadata: partition.committed_metadata.clone().unwrap_or_else(|| "".into()),
-                commit_timestamp: at.now.0,
+                commit_timestamp: at.date.0,
                 expire_timestamp: expiry,
                 topic_id: topic.topic_id,
                 is_copied: false,
@@ -226,13 +226,4 @@ pub(in crate::group) fn check_member_commit<P: Policy>(
 /// Returns the error for a wrong epoch in the member's protocol.
 pub(super) fn stale<P: Policy>(member: &Member<P>) -> ErrorCode {
     if member.is_classic() { ErrorCode::IllegalGeneration } else { ErrorCode::StaleMemberEpoch }
-}
-
-/// Whether an offset has expired: at its explicit expiry time if it has one, otherwise `retention_ms` after `base`.
-pub(super) fn is_expired(value: &OffsetValue, base: Millis, now: Millis, retention_ms: i64) -> bool {
-    if value.expire_timestamp >= 0 {
-        now.0 >= value.expire_timestamp
-    } else {
-        now.0.saturating_sub(base.0) >= retention_ms
-    }
 }

@@ -32,7 +32,7 @@ impl<T> GroupShard<T> {
         self.timers.cancel(&Timer::Sync(name.clone()));
         let Some(group) = self.classic.get_mut(name) else { return };
         let is_initial = group.state == ClassicState::Empty;
-        group.enter(ClassicState::PreparingRebalance, at.now);
+        group.enter(ClassicState::PreparingRebalance, at.date);
         if is_initial {
             let delay_ms = self.options.initial_rebalance_delay_ms.max(0);
             let remaining_ms = (group.rebalance_timeout_ms().saturating_sub(delay_ms)).max(0);
@@ -94,7 +94,7 @@ impl<T> GroupShard<T> {
             self.timers.set(Timer::Join(name.clone()), after(at, timeout_ms));
             return;
         }
-        group.begin_generation(at.now, self.options.batch_bytes_max);
+        group.begin_generation(at.date, self.options.batch_bytes_max);
         if group.state == ClassicState::Empty {
             let record = group.record(name);
             return self.write(&[record]);

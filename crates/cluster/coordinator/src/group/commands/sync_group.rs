@@ -71,7 +71,7 @@ impl<T> GroupShard<T> {
             return self.rebalance_or_complete(at, name);
         }
         if let Some(group) = self.classic.get_mut(name) {
-            group.enter(ClassicState::Stable, at.now);
+            group.enter(ClassicState::Stable, at.date);
         }
         self.write(&[record]);
         self.propagate(at, name, Ok(()));

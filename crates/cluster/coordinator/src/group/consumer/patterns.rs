@@ -73,7 +73,7 @@ pub(in crate::group) fn refresh_patterns(
     for (pattern, visible) in used.iter().filter_map(|pattern| Some((pattern, visible?))) {
         let known = group.own.patterns.get(pattern);
         let is_due = known.is_none_or(|known| {
-            let age_ms = at.now.0.saturating_sub(known.timestamp);
+            let age_ms = at.date.0.saturating_sub(known.timestamp);
             // A timestamp in the future comes from a previous coordinator's clock.
             let is_of_another_clock = age_ms < 0;
             age_ms > interval_ms
@@ -88,7 +88,7 @@ pub(in crate::group) fn refresh_patterns(
         let topics = matching(pattern, at.view, visible)
             .unwrap_or_else(|_| known.map(|known| known.topics.clone()).unwrap_or_default());
         is_new |= known.is_none_or(|known| known.topics != topics);
-        changes.push((pattern.clone(), Some(PatternValue { topics, version, timestamp: at.now.0 })));
+        changes.push((pattern.clone(), Some(PatternValue { topics, version, timestamp: at.date.0 })));
     }
     changes.extend(group.own.patterns.keys().filter(|of| !used.contains(*of)).map(|of| (of.clone(), None)));
     for (pattern, value) in changes {

@@ -118,7 +118,7 @@ impl<T> GroupShard<T> {
             for (id, target) in changed(group, assign(group, at.view)) {
                 draft.set(Record::Target(id, Some(target)));
             }
-            return draft.set_target_epoch(epoch, at.now.0);
+            return draft.set_target_epoch(epoch, at.date.0);
         }
         if group.target_epoch == 0 {
             // A member with epoch 0 would look as if it were still joining, so epoch 1 gets the empty assignment.
@@ -151,7 +151,7 @@ impl<T> GroupShard<T> {
         let Some(group) = self.state().modern(&name) else { return };
         let changes = with_policy!(group.kind(), P => {
             let group = &P::groups(self.state())[&name];
-            group.records_of(assigned, at.now)
+            group.records_of(assigned, at.date)
         });
         if self.admits(&changes) {
             self.write(&changes);

@@ -141,7 +141,7 @@ impl<T> GroupShard<T> {
         let group = draft.group();
         let interval_ms = || i64::from(P::limits(&self.options).assignment_interval_ms.of(at, &draft.name));
         // A timestamp in the future comes from a previous coordinator's clock, and must not delay the assignment.
-        let age_ms = at.now.0.saturating_sub(group.target_timestamp);
+        let age_ms = at.date.0.saturating_sub(group.target_timestamp);
         group.epoch > group.target_epoch
             && (group.target_timestamp == 0 || age_ms < 0 || age_ms >= interval_ms())
     }

@@ -30,6 +30,7 @@ use super::records::{Change, OffsetKey, OffsetValue};
 use super::share::ShareJobs;
 use super::state::GroupState;
 use super::streams::Live;
+use crate::ages::Ages;
 use crate::group::api::{GroupReply, GroupRequest};
 use crate::ledger::{Ledger, Log};
 use crate::machine::Machine;
@@ -64,6 +65,7 @@ pub struct GroupShard<T> {
     pub(super) suspended: SortedSet<Name>,
     /// The groups that the running check for expired offsets has yet to visit.
     pub(super) expiring: SortedSet<Name>,
+    pub(super) ages: Ages,
     pub(super) topic_deletions: VecDeque<TopicDeletion>,
     /// The version of the metadata image at which each modern group's metadata hash was last checked.
     pub(super) hashed: SortedMap<Name, i64>,
@@ -92,6 +94,7 @@ impl<T> GroupShard<T> {
             timers: Timers::default(),
             suspended,
             expiring: SortedSet::new(),
+            ages: Ages::default(),
             topic_deletions: VecDeque::new(),
             hashed: SortedMap::new(),
             streams: SortedMap::new(),

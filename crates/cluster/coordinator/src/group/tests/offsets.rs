@@ -251,3 +251,17 @@ fn a_commit_does_not_restore_offsets_that_were_deleted_during_its_transaction() 
         }
     }
 }
+
+#[test]
+fn a_date_in_the_future_counts_from_when_it_is_first_seen() {
+    let mut world = World::new(GroupConfig::default());
+    let retention = world.options.offsets_retention_ms;
+    let request = GroupRequest::OffsetCommit(commit("g", -1, "", 42));
+    world.with(|shard, at| shard.handle(&EventContext { date: Millis(100 * retention), ..*at }, request, 0));
+    world.settle();
+    world.pass(600_001);
+    world.pass(retention - 600_001);
+    assert_eq!(fetched(&mut world, "g").len(), 1);
+    world.pass(1_200_002);
+    assert_eq!(fetched(&mut world, "g"), []);
+}
