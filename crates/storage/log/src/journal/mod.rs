@@ -7,6 +7,7 @@
 //! - If the journal lacks a file, space or descriptors, an append neither waits nor fails: the log syncs its own files.
 //! - Replay never restores stale data: a log's entries are cancelled before bytes that they cover are truncated,
 //!   replaced, renamed or removed ([`Journal::release`]).
+//! - An emptied file still holds old records, so both files are replaced soon after a log has removed some.
 //! - While a full disk refuses a write buffer, the entries stay, and emptying the journal fails with `DiskFull`.
 //! - Entries that a replay cannot write are [`deferred`], and keep only their own logs closed.
 //! - After a failure the journal is never emptied again, because it may hold the only good copy.
@@ -44,7 +45,7 @@ use crate::segment::WriteBuffers;
 use file::JournalFile;
 use format::{FIRST_BLOCK, SECTOR};
 use generation::Generation;
-use policy::{AGE_MAX, Observed, Step, next_step};
+use policy::{AGE_MAX, Observed, RENEWAL_DELAY, Step, next_step};
 use syncer::Syncer;
 
 pub(crate) use deferred::Deferred;
@@ -118,6 +119,8 @@ struct State {
     was_emptied: bool,
     /// See [`Observed::age`]. Time is counted in ticks.
     age: Duration,
+    /// The time since the first [`Journal::release`] after the files were last replaced.
+    since_release: Option<Duration>,
     /// The first failed sync of a covered log, after which no entry is dropped or cancelled.
     failure: Option<SyncError>,
 }
@@ -125,6 +128,11 @@ struct State {
 impl State {
     fn used_percent(&self) -> usize {
         self.current.as_deref().map_or(0, Generation::used_percent)
+    }
+
+    /// Whether both files are to be replaced, because they may hold records that their logs have removed.
+    fn is_renewal_due(&self) -> bool {
+        self.since_release.is_some_and(|since| since >= RENEWAL_DELAY)
     }
 
     /// Whether the current file may grow beyond what the free disk space allows.
@@ -138,6 +146,8 @@ struct Rotation {
     files_in: location::Location,
     spare: Option<JournalFile>,
     generation: u64,
+    /// The previous file is removed once it is empty, and not used again.
+    is_renewing: bool,
     is_closed: bool,
 }
 
@@ -191,6 +201,7 @@ impl Journal {
                 files_in: location::Location::new(files_in),
                 spare: None,
                 generation: random as u64 / 2,
+                is_renewing: false,
                 is_closed,
             }),
         };
@@ -300,6 +311,7 @@ impl Journal {
             let state = &mut *self.state.lock();
             let is_in_use = state.previous.is_some() || state.used_percent() > 0;
             state.age += Self::TICK;
+            state.since_release = state.since_release.map(|since| since + Self::TICK);
             if !is_in_use && state.age >= AGE_MAX {
                 (state.was_emptied, state.age) = (true, Duration::ZERO);
             }
@@ -366,6 +378,7 @@ impl Journal {
             has_paused: has_buffers && buffers.has_paused(),
             takes_long_steps: self.syncer.policy_source.policy().takes_long_steps,
             has_large_logs: state.current.as_deref().is_some_and(Generation::has_large_logs),
+            is_renewal_due: state.is_renewal_due(),
             has_uncreated: buffers.new_count() > 0,
         })
     }
@@ -423,7 +436,8 @@ impl Journal {
     /// Makes an empty file the current one, or none if the disk has no room for it.
     fn switch(&self, rotation: &mut Rotation) -> Result<(), SyncError> {
         let room = self.measure_room(rotation);
-        if let Some(spare) = rotation.spare.take_if(|spare| spare.len > room) {
+        rotation.is_renewing = self.state.lock().is_renewal_due();
+        if let Some(spare) = rotation.spare.take_if(|spare| spare.len > room || rotation.is_renewing) {
             self.remove_file(&spare)?;
         }
         if rotation.spare.is_none() && room >= self.first_len() {
@@ -436,6 +450,7 @@ impl Journal {
         assert!(state.previous.is_none(), "only one journal file is emptied at a time");
         state.room = if next.is_some() { room } else { 0 };
         state.has_refused = false;
+        state.since_release.take_if(|_| rotation.is_renewing);
         state.age = Duration::ZERO;
         state.previous = std::mem::replace(&mut state.current, next).inspect(|previous| previous.close());
         Ok(())
@@ -456,7 +471,7 @@ impl Journal {
             "the file that takes entries is never reset"
         );
         rotation.generation += 1;
-        if self.measure_room(rotation) >= file.len && unless_full(file.reset(rotation.generation))?.is_some()
+        if self.measure_room(rotation) >= file.len && !rotation.is_renewing && unless_full(file.reset(rotation.generation))?.is_some()
         {
             rotation.spare = Some(file);
         } else {

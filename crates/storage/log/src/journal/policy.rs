@@ -7,6 +7,8 @@ use crate::disk::{STEP_LOGS_MAX, step_logs};
 
 /// A file with entries is replaced after this time, and emptied within the same time again.
 pub(super) const AGE_MAX: Duration = Duration::from_secs(10);
+/// Both files are replaced so long after a log has removed records. New files have to grow again, which costs writes.
+pub(super) const RENEWAL_DELAY: Duration = Duration::from_secs(20);
 /// The current file is replaced when so many percent of it are used. The rest takes the entries until then.
 const FULL_PERCENT: usize = 75;
 
@@ -33,6 +35,8 @@ pub(super) struct Observed {
     pub(super) takes_long_steps: bool,
     /// Some logs have many bytes in the current file.
     pub(super) has_large_logs: bool,
+    /// [`RENEWAL_DELAY`] has passed.
+    pub(super) is_renewal_due: bool,
     /// Some logs have batches and no files.
     pub(super) has_uncreated: bool,
 }
@@ -70,7 +74,7 @@ pub(super) fn next_step(seen: &Observed) -> Option<Step> {
         Some(covered) if behind(covered) > 0 || seen.used_percent == 0 || seen.unsynced == 0 => {
             Some(Step::Sync(behind(covered).clamp(step_logs(covered) / 8, step_logs(covered))))
         }
-        None if is_urgent || is_due => Some(Step::Switch),
+        None if is_urgent || is_due || seen.is_renewal_due => Some(Step::Switch),
         _ => seen.has_large_logs.then_some(Step::WriteBack),
     }
 }

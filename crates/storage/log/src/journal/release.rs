@@ -6,6 +6,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use chronik_types::Offset;
 
@@ -41,6 +42,10 @@ impl Journal {
     /// # Errors
     /// As [`Journal::release`].
     pub fn release_all(&self, logs: &[impl AsRef<str>], below: Offset) -> Result<(), LogError> {
+        {
+            let mut state = self.state.lock();
+            state.since_release = state.since_release.or(state.current.is_some().then_some(Duration::ZERO));
+        }
         let buffers = logs.iter().filter_map(|log| self.buffers().of(log.as_ref(), below)).collect();
         let flushed = map_parallel(&**self.files.disk(), buffers, |file| unless_abandoned(file.flush()));
         flushed.into_iter().collect::<io::Result<()>>().map_err(|error| self.unflushed(error))?;

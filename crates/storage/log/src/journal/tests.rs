@@ -396,3 +396,23 @@ fn a_lost_cancellation_does_not_bring_stale_batches_back() {
     assert_eq!(open(&dir, 0).unwrap().end_offset(), Offset(2));
     assert_eq!(disk.content(Path::new(SEGMENT)).unwrap(), segment);
 }
+
+#[test]
+fn records_that_a_log_has_removed_leave_both_files() {
+    let disk = MemoryDisk::new(1);
+    let (dir, mut log) = three_records(&disk);
+    let holders = || {
+        let read = |name: &&str| disk.read(&Path::new("/d").join(FOLDER).join(name)).ok();
+        FILES.iter().filter_map(read).filter(|bytes| bytes.windows(10).any(|run| run == [7; 10])).count()
+    };
+    journal(&dir).make_room().unwrap();
+    (0..3).for_each(|_| assert!(write(&mut log, 10)));
+    journal(&dir).make_room().unwrap();
+    assert_eq!(holders(), 2, "emptying a file does not overwrite it");
+    dir.leave_journal([&TopicPartition::new("t", 0)]).unwrap();
+    for _ in 0..RENEWAL_DELAY.as_millis() / Journal::TICK.as_millis() {
+        tick(&dir);
+    }
+    assert_eq!(holders(), 0);
+    assert!(write(&mut log, 10), "the journal goes on");
+}
