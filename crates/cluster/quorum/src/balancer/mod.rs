@@ -328,12 +328,8 @@ impl Quorum {
             let broker = machine.state().broker(report.broker);
             broker.filter(|it| it.epoch.0 == report.broker_epoch).ok_or(ErrorCode::StaleBrokerEpoch)?;
             for replica in &report.replicas {
-                balancer.moves.note_size(
-                    report.broker,
-                    (replica.topic_id, replica.partition),
-                    replica.size_bytes,
-                    now,
-                );
+                let of = (report.broker, (replica.topic_id, replica.partition));
+                balancer.moves.note_size(machine.state(), of, replica.size_bytes, now);
             }
             let volumes = balancer.volumes.get(&report.broker).map(|(_, it)| it.clone()).unwrap_or_default();
             let disks = balancer.disks.get(&report.broker).cloned().unwrap_or_default();

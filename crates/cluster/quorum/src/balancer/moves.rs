@@ -126,7 +126,7 @@ pub(super) struct Moves {
 }
 
 impl Moves {
-    /// Takes over the copies that former controllers have begun. Their sizes are unknown, so they count as large.
+    /// Takes over the copies that former controllers have begun. They count as large until their leaders report.
     pub(super) fn inherit(state: &ClusterState, now: Duration) -> Moves {
         let copying = state.reassigning().filter_map(|(topic, index, partition)| {
             let swap = partition.automatic_swap()?;
@@ -160,10 +160,18 @@ impl Moves {
         moves.collect()
     }
 
-    /// Notes the size that a broker reports of a replica.
-    pub(super) fn note_size(&mut self, broker: NodeId, key: PartitionKey, bytes: u64, now: Duration) {
-        if let Some(copy) = self.copying.get_mut(&key).filter(|it| it.swap.to == broker && bytes > it.copied)
-        {
+    /// Notes the size that a broker reports of a replica. The leader's is what a copy has to reach.
+    pub(super) fn note_size(
+        &mut self,
+        state: &ClusterState,
+        (broker, key): (NodeId, PartitionKey),
+        bytes: u64,
+        now: Duration,
+    ) {
+        let Some(copy) = self.copying.get_mut(&key) else { return };
+        if state.find(key).is_some_and(|(_, _, partition)| partition.leader == broker) {
+            copy.bytes = bytes;
+        } else if copy.swap.to == broker && bytes > copy.copied {
             copy.copied = bytes;
             copy.grown_at = now;
         }
