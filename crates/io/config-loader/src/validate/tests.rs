@@ -217,3 +217,15 @@ fn a_certificate_is_reported_before_it_expires() {
     assert_finds(of(10), Severity::Warning, "expires within 10 days");
     assert_finds(of(-1), Severity::Risk, "has expired");
 }
+
+#[test]
+fn several_controllers_cannot_meet_by_scram() {
+    let scram = [
+        "listener.security.protocol.map=NODES:SSL,LOGIN:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
+        "sasl.mechanism.controller.protocol=SCRAM-SHA-256",
+        "listener.name.controller.scram-sha-256.sasl.jaas.config=x required username=node password=a;",
+    ];
+    assert_finds(most_severe(&file(&scram), &[]), Severity::Error, "each other with SCRAM");
+    let alone = [&scram[..], &["controller.quorum.voters=1@localhost:3"]].concat();
+    assert_eq!(most_severe(&file(&alone), &[]), None);
+}
