@@ -1,13 +1,14 @@
 //! Makes a container's node run as the user who owns its data, so that Kafka can still write to all of it afterwards.
 //!
 //! Root becomes that user. Any other user is refused, with the line to add. No file's owner is ever changed.
+//! The node's user can change its directory, so nothing that this user may have put there keeps a node root.
 
 use std::fmt;
 use std::fs::Metadata;
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Error, Result, anyhow};
@@ -50,7 +51,7 @@ impl fmt::Display for User {
 pub(super) fn become_owner(dir: &Path, for_new: Option<User>) -> Result<()> {
     // The quorum's state is replaced at each election, so it tells who has run the node last.
     let written = [dir.join(METADATA_LOG).join("quorum-state"), dir.join(META)];
-    let writer = written.iter().find_map(|file| file.metadata().ok()).map(|file| User::owner_of(&file));
+    let writer = written.iter().find_map(|file| file.symlink_metadata().ok()).map(|file| User::owner_of(&file));
     let Some((nearest, found)) = nearest(dir) else { return Ok(()) };
     let own = geteuid().as_raw();
     if own != ROOT {
@@ -65,10 +66,24 @@ pub(super) fn become_owner(dir: &Path, for_new: Option<User>) -> Result<()> {
         };
     }
     let for_new = for_new.map(|usual| if usual.may_write(&found) { usual } else { User::owner_of(&found) });
-    let Some(user) = writer.or(for_new).filter(|user| user.id != ROOT) else { return Ok(()) };
+    let Some(user) = writer.or(for_new).filter(|user| user.id != ROOT) else { return check_is_roots(dir) };
     let error =
         Command::new("/chronik").args(std::env::args_os().skip(1)).uid(user.id).gid(user.group).exec();
     Err(refusal(nearest, user).context(format!("cannot change the user ({error})")))
+}
+
+/// Checks that no other user has had a hand in what has made `dir` look like root's.
+fn check_is_roots(dir: &Path) -> Result<()> {
+    let is_foreign = |path: &&Path| path.symlink_metadata().is_ok_and(|it| it.uid() != ROOT);
+    let written = [dir.join(METADATA_LOG), dir.join(META)];
+    let links = dir.ancestors().filter(|path| path.is_symlink());
+    let Some(foreign) = links.chain(written.iter().map(PathBuf::as_path)).find(is_foreign) else { return Ok(()) };
+    Err(anyhow!(
+        "the node would run as root, but {} belongs to another user. Give all of {} to the user who is to run the \
+         node, with `chown -R`",
+        foreign.display(),
+        dir.display()
+    ))
 }
 
 /// Returns whether `path` exists.
