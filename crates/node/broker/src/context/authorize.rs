@@ -152,9 +152,6 @@ impl RequestContext {
         if verdict.is_allowed {
             return Ok(());
         }
-        if verdict.because == Reason::NotLoaded && self.can_ask_again() {
-            return Err(ErrorCode::NotController);
-        }
         if let Some(left_out) = self.shared.refusals.take(self.cluster().env.elapsed()) {
             tracing::info!(
                 principal = %bounded(&self.principal), address = %self.address, %operation, %resource,
@@ -163,6 +160,9 @@ impl RequestContext {
             );
         }
         self.audit(Act::Refused { operation, resource, name, because: &verdict.because });
+        if verdict.because == Reason::NotLoaded && self.can_ask_again() {
+            return Err(ErrorCode::NotController);
+        }
         Err(refusal(resource))
     }
 

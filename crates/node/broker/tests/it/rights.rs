@@ -512,6 +512,7 @@ fn a_controller_that_does_not_know_the_acls_yet_serves_only_super_users() {
             ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
             ("allow.everyone.if.no.acl.found", "true"),
             ("super.users", super_users),
+            ("chronik.audit.log", "stderr"),
             ("cluster.id", "AAAAAAAAQACAAAAAAAAAAQ"),
             ("controller.quorum.bootstrap.servers", ""),
             ("controller.quorum.voters", "1@localhost:9093,2@away:9093,3@gone:9093"),
@@ -520,6 +521,7 @@ fn a_controller_that_does_not_know_the_acls_yet_serves_only_super_users() {
         let node = Node::boot(Arc::<TestEnv>::clone(&env), options(&MemoryDisk::new(1), &set)).unwrap();
         let request = DescribeClusterRequest { endpoint_type: 2, ..Default::default() };
         assert_eq!(Client::new(&node, Listener::Controller).call(1, &request).error_code, code);
+        assert_eq!(env.audited.lock().unwrap().len(), usize::from(!code.is_none()), "a refusal is audited");
         env.end_spawned();
     }
 }
