@@ -102,6 +102,8 @@ crate::metrics! {
             "End of the committed metadata, as far as this node knows";
         pub clock_in_doubt: Gauge = "chronik_clock_in_doubt",
             "Whether this node's clock differs from another's, or waits to be compared";
+        pub recovery_unconfirmed: Gauge = "chronik_quorum_recovery_unconfirmed",
+            "Whether a recovery of the quorum waits for the operator's confirmation";
         pub quorum_waits_for_room: Gauge = "chronik_quorum_waits_for_room",
             "Whether the metadata log or a vote waits for room on a full disk";
         pub quorum_voters_behind: Gauge = "chronik_quorum_voters_behind",

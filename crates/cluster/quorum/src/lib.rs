@@ -352,6 +352,7 @@ impl Quorum {
         metrics.quorum_end.set(state.raft.log_end().0);
         metrics.quorum_high_watermark.set(state.raft.high_watermark().map_or(-1, |mark| mark.0));
         metrics.clock_in_doubt.set(i64::from(self.clocks.doubt().is_some()));
+        metrics.recovery_unconfirmed.set(i64::from(self.image().state.is_recovering()));
         metrics.quorum_waits_for_room.set(i64::from(state.is_out_of_space()));
         let now = self.env.elapsed();
         let voters = state.raft.describe(now).map(|quorum| quorum.voters).unwrap_or_default();

@@ -89,6 +89,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} can neither vote nor follow the metadata: the disk of its metadata log is full"
           todo: "Make room; the node goes on by itself"
+      - alert: ChronikRecoveryUnconfirmed
+        expr: max by (cluster, namespace, job) (chronik_quorum_recovery_unconfirmed) > 0
+        for: 30m
+        labels: { severity: ticket }
+        annotations:
+          summary: "A recovery of the quorum is not confirmed: retention and compaction wait, so disks fill"
+          todo: "chronik doctor says what is left to do"
       - alert: ChronikClockInDoubt
         expr: chronik_clock_in_doubt > 0
         for: 5m

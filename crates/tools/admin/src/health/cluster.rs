@@ -99,14 +99,17 @@ pub fn partitions(facts: &Facts) -> Vec<Judged<'_>> {
     all
 }
 
+/// What to do if no controller leads the quorum.
+pub const NO_QUORUM_REMEDY: &str = "start controllers until a majority runs; if most have lost their disks, or a log says \
+     `has another history`, recover the quorum as docs/operate/disaster-recovery.md says";
+
 /// Returns what the facts show to be wrong: with the quorum first, then with partitions, brokers and disks.
 pub(super) fn problems(facts: &Facts) -> Vec<Finding> {
     let mut problems = Vec::new();
     if matches!(facts.quorum, QuorumStatus::Unavailable) {
         let why = "the voters that can reach each other are not a majority. Partitions that have a leader keep \
                    working, but topics, ACLs and leaders cannot change, and a leader that fails is not replaced";
-        let remedy = "start controllers until a majority runs";
-        problems.push(Finding::wrong("quorum", "no controller answers", remedy).because(why));
+        problems.push(Finding::wrong("quorum", "no controller answers", NO_QUORUM_REMEDY).because(why));
     }
     for (id, reason, names) in facts.unserved() {
         let (why, remedy) = reason.split_once("; ").unwrap_or((reason, "see the broker's log"));

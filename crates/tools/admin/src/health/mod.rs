@@ -23,7 +23,7 @@ mod zones;
 
 pub use access::access_risks;
 pub use balance::balance;
-pub use cluster::{Judged, Trouble, disks, free_space, partitions, quorum};
+pub use cluster::{Judged, NO_QUORUM_REMEDY, Trouble, disks, free_space, partitions, quorum};
 pub use deferred::deferred;
 pub use finding::{Finding, Severity};
 pub use mirrors::{colliding_producers, mirror, try_source};

@@ -23,7 +23,7 @@ pub fn check_quorum(connect: &Connect) -> Vec<Finding> {
     let found = client.active_controller().and_then(|leader| {
         describe(&mut Client::new(ClientOptions { bootstrap: vec![leader], ..connect.options() }))
     });
-    let remedy = "start this node, and controllers until a majority runs";
+    let remedy = format!("start this node, and {}", health::NO_QUORUM_REMEDY);
     found.map_or_else(
         |error| vec![Finding::wrong("quorum", error.to_string(), remedy)],
         |found| health::quorum(&found).into_iter().chain([clock(&found)]).collect(),
