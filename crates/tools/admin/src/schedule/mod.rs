@@ -3,6 +3,7 @@
 //! Only a partition's leader knows that. It tells whoever may describe the topic.
 
 mod records;
+pub mod saved;
 
 use std::time::Duration;
 

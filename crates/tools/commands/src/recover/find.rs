@@ -132,14 +132,15 @@ pub fn last_of(path: &Path) -> Result<Option<i64>> {
     Ok(end)
 }
 
-/// Calls `each` for every data record, in order. Transaction markers are skipped, and so is what a stray log has not
-/// committed.
+/// Calls `each` for every data record, in order. Transaction markers are skipped, and so is what is not committed, in a
+/// stray log or if `is_committed_only`.
 pub fn records(
     one: &Truncated,
+    is_committed_only: bool,
     each: &mut dyn FnMut(TimestampType, &Record<'_>) -> Result<()>,
 ) -> Result<()> {
     let files = one.stray_segments.as_deref().unwrap_or(std::slice::from_ref(&one.path));
-    let skipped = uncommitted(one.stray_segments.as_deref().unwrap_or_default())?;
+    let skipped = uncommitted(if is_committed_only || one.stray_segments.is_some() { files } else { &[] })?;
     if !skipped.is_empty() {
         note!(
             "{}-{}: batches of aborted or open transactions are left out: {}",

@@ -93,7 +93,7 @@ fn print_records(one: &Truncated, printer: &mut Printer) -> Result<()> {
     let columns =
         vec![Column::Topic, Column::Partition, Column::Offset, Column::Timestamp, Column::Key, Column::Value];
     let layout = Layout { columns, separator: "\t".into(), null: "NULL".into(), format: None };
-    find::records(one, &mut |kind, record| {
+    find::records(one, false, &mut |kind, record| {
         let place =
             Place { topic: &one.topic, partition: one.partition, timestamp_type: kind, delivery_count: None };
         print(printer, &layout, place, record)

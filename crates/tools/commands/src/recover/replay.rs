@@ -1,12 +1,14 @@
 //! Produces truncated records to a topic, keeping their keys, values, headers, timestamps and order within each
-//! partition.
+//! partition. A schedule gets only what was pending ([`Saved`]).
 //!
 //! A failed run may have written some of the records, and says so. Using a separate topic makes those easy to find.
 
 use anyhow::{Context, Result, bail};
-use chronik_admin::Client;
 use chronik_admin::records::{Sender, SenderOptions};
+use chronik_admin::schedule::Schedule;
+use chronik_admin::schedule::saved::{Rewrite, Saved};
 use chronik_admin::text::counted;
+use chronik_admin::{Client, note};
 use chronik_records::batch::{Compression, NewRecord};
 
 use super::find::{Truncated, records};
@@ -16,13 +18,15 @@ const BATCH_BYTES_MAX: usize = 512 * 1024;
 const TIMEOUT_MS: i32 = 30_000;
 
 /// Writes the records; returns how many there were.
-pub fn replay(client: Client, topic: &str, found: &[Truncated]) -> Result<u64> {
+pub fn replay(mut client: Client, topic: &str, found: &[Truncated]) -> Result<u64> {
     let options = SenderOptions {
         acks: ACKS_ALL,
         compression: Compression::None,
         batch_bytes_max: BATCH_BYTES_MAX,
         timeout_ms: TIMEOUT_MS,
     };
+    let is_schedule =
+        client.topic(topic, false).is_ok_and(|topic| Schedule::of(&mut client, &topic).is_some());
     let mut sender = Sender::open(client, topic, options)?;
     let count = sender.topic().partitions.len();
     for one in found {
@@ -38,15 +42,16 @@ pub fn replay(client: Client, topic: &str, found: &[Truncated]) -> Result<u64> {
     }
     let mut total = 0;
     for one in found {
-        let written = records(one, &mut |_, record| {
-            let headers: Vec<(&[u8], Option<&[u8]>)> =
-                record.headers.iter().map(|header| (header.key, header.value)).collect();
-            let new = NewRecord {
-                timestamp: record.timestamp,
-                key: record.key,
-                value: record.value,
-                headers: &headers,
+        let saved = is_schedule.then(|| read_schedule(one)).transpose()?;
+        let written = records(one, is_schedule, &mut |_, record| {
+            let rewrite = saved.as_ref().map_or(Rewrite::Unchanged, |saved| saved.rewrite(record));
+            let value = match rewrite {
+                Rewrite::Skip => return Ok(()),
+                Rewrite::Cancel(_) => None,
+                Rewrite::Unchanged | Rewrite::DueAt(_) => record.value,
             };
+            let headers = &rewrite.headers(record);
+            let new = NewRecord { timestamp: record.timestamp, key: record.key, value, headers };
             total += 1;
             if sender.push(one.partition, new) {
                 sender.flush()?;
@@ -58,4 +63,19 @@ pub fn replay(client: Client, topic: &str, found: &[Truncated]) -> Result<u64> {
         })?;
     }
     Ok(total)
+}
+
+fn read_schedule(one: &Truncated) -> Result<Saved> {
+    let mut saved = Saved::default();
+    records(one, true, &mut |_, record| {
+        saved.note(record);
+        Ok(())
+    })?;
+    if let count @ 1.. = saved.delivered_count() {
+        let (topic, partition, count) = (&one.topic, one.partition, counted(count, "record"));
+        note!(
+            "{topic}-{partition}: left out as delivered: {count} that had become due; `--print` shows them"
+        );
+    }
+    Ok(saved)
 }
