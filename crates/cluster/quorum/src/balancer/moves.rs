@@ -324,3 +324,36 @@ impl Moves {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use chronik_metadata::records::{Change, PartitionRecord, TopicRecord};
+    use chronik_types::{PartitionIndex, TopicId};
+
+    use super::*;
+
+    #[test]
+    fn an_inherited_copy_is_as_large_as_its_leader_reports() {
+        let key @ (topic_id, _) = (TopicId(uuid::Uuid::from_u128(7)), PartitionIndex(0));
+        let [leader, from, to] = [1, 2, 3].map(NodeId);
+        let mut state = ClusterState::default();
+        state.apply(&Change::new(TopicRecord { name: "t".into(), topic_id, ..Default::default() }));
+        let (replicas, isr) = (vec![leader, from, to], vec![leader, from]);
+        state.apply(&Change::new(PartitionRecord {
+            topic_id,
+            partition_id: key.1,
+            leader,
+            replicas,
+            isr,
+            ..Default::default()
+        }));
+        let now = Duration::ZERO;
+        let copy = Copying { swap: Swap { from, to }, bytes: COPIES_BYTES_MAX, copied: 0, grown_at: now };
+        let mut moves = Moves::default();
+        moves.copying.insert(key, copy);
+        for (broker, bytes) in [(leader, 1 << 30), (from, 5), (to, 1 << 28)] {
+            moves.note_size(&state, (broker, key), bytes, now);
+        }
+        assert_eq!(moves.copying.get(&key).map(|copy| (copy.bytes, copy.copied)), Some((1 << 30, 1 << 28)));
+    }
+}
