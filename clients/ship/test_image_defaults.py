@@ -140,8 +140,9 @@ def test_node_does_not_start_empty_beside_data_unless_told_to(plain, place):
 
 def test_the_owner_of_the_data_cannot_make_the_node_stay_root(compat):
     compat.fill(CONFLUENT, "1000:1000")
-    (state := compat.path(f"{CONFLUENT}/__cluster_metadata-0/quorum-state")).write_text("")
-    os.chown(state.parent, 1000, 1000)
+    compat.start()
+    assert compat.owners(CONFLUENT) == {"1000:1000"}
+    os.chown(state := compat.path(f"{CONFLUENT}/__cluster_metadata-0/quorum-state"), 0, 0)
     assert "would run as root" in compat.refusal()
     state.unlink()
     state.symlink_to("/etc/hosts")

@@ -145,6 +145,20 @@ tests:
             exp_annotations:
               summary: "Requests of b to the object store keep failing: its disks will fill"
               todo: "chronik tier status"
+  - name: nobody confirms a recovery
+    interval: 1m
+    input_series:
+      - { series: 'chronik_quorum_recovery_unconfirmed{instance="a"}', values: "1x40" }
+      - { series: 'chronik_quorum_recovery_unconfirmed{instance="b"}', values: "1x40" }
+    alert_rule_test:
+      - { eval_time: 20m, alertname: ChronikRecoveryUnconfirmed }
+      - eval_time: 35m
+        alertname: ChronikRecoveryUnconfirmed
+        exp_alerts:
+          - exp_labels: { severity: ticket }
+            exp_annotations:
+              summary: "A recovery of the quorum is not confirmed: retention and compaction wait, so disks fill"
+              todo: "chronik doctor says what is left to do"
   - name: a controller that is no broker stays away
     interval: 1m
     input_series:

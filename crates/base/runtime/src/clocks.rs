@@ -72,7 +72,9 @@ impl Doubt {
     /// Returns what an operator can do.
     pub fn remedy(self) -> &'static str {
         match self {
-            Doubt::Uncompared => "start another broker; otherwise the wait ends an hour after this one's start",
+            Doubt::Uncompared => {
+                "start another broker; otherwise the wait ends an hour after this one's start"
+            }
             Doubt::Ahead(_) | Doubt::Behind(_) => "synchronize the clocks of all nodes with NTP",
         }
     }

@@ -648,7 +648,12 @@ impl<C: Coordinator> Serving<C> {
 
 fn at<'a, B: Broker + ?Sized>(broker: &B, image: &'a MetadataImage) -> EventContext<'a> {
     let (clocks, env) = (broker.clocks(), &**broker.env());
-    EventContext { date: clocks.date(env), expiry_time: clocks.expiry_time(env), clock: clock(env), view: image }
+    EventContext {
+        date: clocks.date(env),
+        expiry_time: clocks.expiry_time(env),
+        clock: clock(env),
+        view: image,
+    }
 }
 
 fn clock(env: &dyn Env) -> Millis {

@@ -150,8 +150,13 @@ impl Context<'_> {
             self.stored.is_none_or(|stored| stored.leader_epoch <= snapshot.leader_epoch),
             "the fence against former leaders outlives a reset"
         );
-        let snapshot =
-            Snapshot { created: self.at.date, written: self.at.date, updates: 0, at: self.offset, ..snapshot };
+        let snapshot = Snapshot {
+            created: self.at.date,
+            written: self.at.date,
+            updates: 0,
+            at: self.offset,
+            ..snapshot
+        };
         Change::Snapshot(self.key.clone(), Some(snapshot))
     }
 

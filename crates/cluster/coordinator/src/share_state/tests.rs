@@ -119,7 +119,12 @@ impl World {
 
     fn fire_timers(&mut self) {
         self.now.0 += INTERVAL_MS;
-        self.shard.tick(&EventContext { date: self.now, expiry_time: self.now, clock: self.now, view: &self.view });
+        self.shard.tick(&EventContext {
+            date: self.now,
+            expiry_time: self.now,
+            clock: self.now,
+            view: &self.view,
+        });
     }
 
     fn pass_interval(&mut self) {
@@ -286,7 +291,12 @@ fn nothing_is_pruned_for_snapshots_that_are_not_committed() {
     world.reload();
     world.fire_timers();
     assert_eq!(world.shard.actions(), []);
-    world.shard.refused(&EventContext { date: world.now, expiry_time: world.now, clock: world.now, view: &world.view });
+    world.shard.refused(&EventContext {
+        date: world.now,
+        expiry_time: world.now,
+        clock: world.now,
+        view: &world.view,
+    });
     world.ask(0, write(3, 0, &[])).unwrap();
     assert_eq!(world.kinds(), "Suuu");
 }

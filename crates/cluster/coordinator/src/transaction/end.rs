@@ -125,7 +125,8 @@ impl<T> Transactions<T> {
             let open_ms = || self.began.get(id).map_or(0, |began| at.clock.0.saturating_sub(began.0));
             transaction.status == Status::Ongoing && open_ms() > i64::from(transaction.timeout_ms)
         };
-        let late = self.state().iter().filter(|(id, found)| is_late(id, found) && !self.suspended.contains(*id));
+        let late =
+            self.state().iter().filter(|(id, found)| is_late(id, found) && !self.suspended.contains(*id));
         let late = late.take(ABORTS_MAX).map(|(id, found)| (id.clone(), found.clone()));
         let late: Vec<(Name, Transaction)> = late.collect();
         let has_more = late.len() == ABORTS_MAX;

@@ -63,7 +63,12 @@ fn options() -> TransactionConfig {
 impl World {
     fn new(level: i16) -> World {
         let level = Level(level);
-        let at = EventContext { date: Millis(1_000_000), expiry_time: Millis(1_000_000), clock: Millis(0), view: &level };
+        let at = EventContext {
+            date: Millis(1_000_000),
+            expiry_time: Millis(1_000_000),
+            clock: Millis(0),
+            view: &level,
+        };
         let log = Log { epoch: LeaderEpoch(1), end: Offset(0), committed: Offset(0) };
         let mut shard = Transactions::new(options(), 1 << 20, Machine::default(), log, &at);
         // Requests do not wait for a transaction that is ending, unless a test wants that.
@@ -104,8 +109,12 @@ impl World {
     }
 
     fn ask(&mut self, request: TransactionRequest) -> TransactionReply {
-        let at =
-            EventContext { date: Millis(1_000_000 + self.now), expiry_time: Millis(1_000_000 + self.now), clock: Millis(self.now), view: &self.level };
+        let at = EventContext {
+            date: Millis(1_000_000 + self.now),
+            expiry_time: Millis(1_000_000 + self.now),
+            clock: Millis(self.now),
+            view: &self.level,
+        };
         self.shard.handle(&at, request, 1);
         self.settle().expect("an answer at once")
     }
@@ -177,8 +186,12 @@ impl World {
 
     fn pass(&mut self, ms: i64) {
         self.now += ms;
-        let at =
-            EventContext { date: Millis(1_000_000 + self.now), expiry_time: Millis(1_000_000 + self.now), clock: Millis(self.now), view: &self.level };
+        let at = EventContext {
+            date: Millis(1_000_000 + self.now),
+            expiry_time: Millis(1_000_000 + self.now),
+            clock: Millis(self.now),
+            view: &self.level,
+        };
         self.shard.tick(&at);
         self.settle();
     }
@@ -196,8 +209,12 @@ impl World {
         assert_eq!(machine.state(), self.shard.state(), "the log says what the shard believes");
         let end = Offset(self.log.len() as i64);
         let log = Log { epoch: LeaderEpoch(2), end, committed: end };
-        let at =
-            EventContext { date: Millis(1_000_000 + self.now), expiry_time: Millis(1_000_000 + self.now), clock: Millis(self.now), view: &self.level };
+        let at = EventContext {
+            date: Millis(1_000_000 + self.now),
+            expiry_time: Millis(1_000_000 + self.now),
+            clock: Millis(self.now),
+            view: &self.level,
+        };
         self.shard = Transactions::new(options(), 1 << 20, machine, log, &at);
         self.markers.clear();
         self.settle();
@@ -263,7 +280,12 @@ fn what_comes_while_a_transaction_ends_is_served_in_order_when_it_has_ended() {
     world.end(producer, true, false).unwrap();
     let partitions = vec![TopicPartition::new("orders", 1)];
     let end = EndTransaction { id: ID.into(), producer, commit: false, raises_epoch: false, fresh: None };
-    let at = EventContext { date: Millis(1_000_000), expiry_time: Millis(1_000_000), clock: Millis(0), view: &Level(0) };
+    let at = EventContext {
+        date: Millis(1_000_000),
+        expiry_time: Millis(1_000_000),
+        clock: Millis(0),
+        view: &Level(0),
+    };
     world.shard.handle(
         &at,
         Partitions { id: ID.into(), producer, partitions, inclusion: Inclusion::Add }.into(),
@@ -285,7 +307,12 @@ fn what_comes_while_a_transaction_ends_is_served_in_order_when_it_has_ended() {
     assert_eq!(world.shard.next_deadline(), Millis(100));
     world.pass(99);
     assert_eq!(world.answers(), []);
-    let at = EventContext { date: Millis(1_000_000), expiry_time: Millis(1_000_000), clock: Millis(100), view: &Level(0) };
+    let at = EventContext {
+        date: Millis(1_000_000),
+        expiry_time: Millis(1_000_000),
+        clock: Millis(100),
+        view: &Level(0),
+    };
     world.shard.tick(&at);
     assert_eq!(world.answers(), [(4, TransactionReply::Refused(ErrorCode::InvalidTxnState))]);
 }
@@ -296,7 +323,12 @@ fn a_successor_is_answered_when_its_predecessors_transaction_is_aborted() {
     world.shard.parked.wait_max_ms = 100;
     let old = world.init(None).unwrap();
     world.add(old, 0, true);
-    let at = EventContext { date: Millis(1_000_000), expiry_time: Millis(1_000_000), clock: Millis(0), view: &Level(2) };
+    let at = EventContext {
+        date: Millis(1_000_000),
+        expiry_time: Millis(1_000_000),
+        clock: Millis(0),
+        view: &Level(2),
+    };
     let init = InitProducerId { id: ID.into(), timeout_ms: 60_000, expected: None, fresh: None };
     world.shard.handle(&at, TransactionRequest::InitProducerId(init), 2);
     assert_eq!(world.settle(), None);
@@ -401,7 +433,12 @@ fn a_refused_append_is_rolled_back() {
     let mut world = World::new(2);
     let producer = world.init(None).unwrap();
     world.add(producer, 0, true);
-    let at = EventContext { date: Millis(1_000_000), expiry_time: Millis(1_000_000), clock: Millis(0), view: &Level(2) };
+    let at = EventContext {
+        date: Millis(1_000_000),
+        expiry_time: Millis(1_000_000),
+        clock: Millis(0),
+        view: &Level(2),
+    };
     let end = EndTransaction { id: ID.into(), producer, commit: true, raises_epoch: true, fresh: None };
     world.shard.handle(&at, TransactionRequest::EndTransaction(end), 9);
     assert_eq!((world.status(), world.shard.refused()), (Status::PrepareCommit, vec![9]));
@@ -457,7 +494,12 @@ fn a_coordinator_that_cannot_commit_gives_no_final_answer() {
         world.add(producer, 0, false);
         world.end(producer, true, false).unwrap();
         world.write_markers();
-        let at = EventContext { date: Millis(1_000_000), expiry_time: Millis(1_000_000), clock: Millis(0), view: &world.level };
+        let at = EventContext {
+            date: Millis(1_000_000),
+            expiry_time: Millis(1_000_000),
+            clock: Millis(0),
+            view: &world.level,
+        };
         world.shard.handle(&at, request, 1);
         assert_eq!(world.shard.ledger.ready(), []);
         assert!(world.settle().is_some());

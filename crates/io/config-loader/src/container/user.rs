@@ -51,7 +51,8 @@ impl fmt::Display for User {
 pub(super) fn become_owner(dir: &Path, for_new: Option<User>) -> Result<()> {
     // The quorum's state is replaced at each election, so it tells who has run the node last.
     let written = [dir.join(METADATA_LOG).join("quorum-state"), dir.join(META)];
-    let writer = written.iter().find_map(|file| file.symlink_metadata().ok()).map(|file| User::owner_of(&file));
+    let writer =
+        written.iter().find_map(|file| file.symlink_metadata().ok()).map(|file| User::owner_of(&file));
     let Some((nearest, found)) = nearest(dir) else { return Ok(()) };
     let own = geteuid().as_raw();
     if own != ROOT {
@@ -77,7 +78,9 @@ fn check_is_roots(dir: &Path) -> Result<()> {
     let is_foreign = |path: &&Path| path.symlink_metadata().is_ok_and(|it| it.uid() != ROOT);
     let written = [dir.join(METADATA_LOG), dir.join(META)];
     let links = dir.ancestors().filter(|path| path.is_symlink());
-    let Some(foreign) = links.chain(written.iter().map(PathBuf::as_path)).find(is_foreign) else { return Ok(()) };
+    let Some(foreign) = links.chain(written.iter().map(PathBuf::as_path)).find(is_foreign) else {
+        return Ok(());
+    };
     Err(anyhow!(
         "the node would run as root, but {} belongs to another user. Give all of {} to the user who is to run the \
          node, with `chown -R`",

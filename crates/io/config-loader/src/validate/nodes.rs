@@ -32,7 +32,10 @@ pub(super) fn check(report: &mut Report<'_>, node: &NodeConfig, stores: Option<&
         report.add(Severity::Risk, text);
     }
     let is_between_controllers = is_quorums && node.is_controller && !node.is_only_controller();
-    if is_between_controllers && security.protocol.has_sasl() && security.sasl.own_mechanism.starts_with("SCRAM") {
+    if is_between_controllers
+        && security.protocol.has_sasl()
+        && security.sasl.own_mechanism.starts_with("SCRAM")
+    {
         let text = format!(
             "controllers cannot log in to each other with SCRAM, whose users they know only once they have elected \
              a leader: set {key} to PLAIN, OAUTHBEARER or GSSAPI, or use client certificates"

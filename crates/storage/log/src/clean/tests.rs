@@ -69,7 +69,11 @@ fn begin(log: &mut Log, now: i64, keys: usize) -> Option<Cleaning> {
 }
 
 fn clean(log: &mut Log, now: i64, keys: usize) -> Offset {
-    let mut cleaning = begin(log, now, keys).expect("there is something to clean");
+    let cleaning = begin(log, now, keys).expect("there is something to clean");
+    run_to_end(log, cleaning)
+}
+
+fn run_to_end(log: &mut Log, mut cleaning: Cleaning) -> Offset {
     loop {
         match cleaning.step(1).unwrap() {
             Step::More => {}
@@ -216,6 +220,18 @@ fn a_tombstone_goes_when_its_horizon_has_passed() {
         clean(&mut log, now, 100);
         assert!(kept(&log).starts_with(&expected[..2]), "{now}: {:?}", kept(&log));
     }
+}
+
+#[test]
+fn a_horizon_counts_from_its_date_and_not_from_a_slow_clock() {
+    let mut log = open(&MemoryDisk::new(1), options());
+    put(&mut log, 1, &[("a", Some("1")), ("a", None)]);
+    seal(&mut log, 1);
+    let mut cleaning = begin(&mut log, 5000, 100).unwrap();
+    cleaning.date_horizons(Millis(90_000));
+    run_to_end(&mut log, cleaning);
+    let bytes = log.read(Offset(0), 1000, Offset(2), true).unwrap().load().unwrap();
+    assert_eq!(chronik_records::batch::Header::parse(&bytes).unwrap().delete_horizon(), Some(Millis(91_000)));
 }
 
 #[test]

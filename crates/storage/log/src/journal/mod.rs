@@ -471,7 +471,9 @@ impl Journal {
             "the file that takes entries is never reset"
         );
         rotation.generation += 1;
-        if self.measure_room(rotation) >= file.len && !rotation.is_renewing && unless_full(file.reset(rotation.generation))?.is_some()
+        if self.measure_room(rotation) >= file.len
+            && !rotation.is_renewing
+            && unless_full(file.reset(rotation.generation))?.is_some()
         {
             rotation.spare = Some(file);
         } else {

@@ -402,7 +402,7 @@ fn records_that_a_log_has_removed_leave_both_files() {
     let disk = MemoryDisk::new(1);
     let (dir, mut log) = three_records(&disk);
     let holders = || {
-        let read = |name: &&str| disk.read(&Path::new("/d").join(FOLDER).join(name)).ok();
+        let read = |name: &&str| disk.content(&Path::new("/d").join(FOLDER).join(name)).ok();
         FILES.iter().filter_map(read).filter(|bytes| bytes.windows(10).any(|run| run == [7; 10])).count()
     };
     journal(&dir).make_room().unwrap();

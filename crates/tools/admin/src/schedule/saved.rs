@@ -118,7 +118,7 @@ mod tests {
     #[test]
     fn only_what_was_pending_returns_and_keeps_its_time() {
         let now = Millis(1_000_000_000_000);
-        let due = |ms| Rewrite::DueAt((now.0 + ms).to_string());
+        let due = |ms: i64| Rewrite::DueAt((now.0 + ms).to_string());
         let cases = [
             ("deliver-after=0s deliver-id=sent", Rewrite::Cancel(b"sent")),
             ("deliver-after=0s", Rewrite::Skip),

@@ -68,9 +68,7 @@ impl<T> GroupShard<T> {
                 pending.contains(&(topic.clone(), partition))
                     && !chronik_types::planted!(ExpirePendingOffsets)
             };
-            let expires = base.is_some_and(is_expired)
-                && !is_subscribed(topic)
-                && !is_pending();
+            let expires = base.is_some_and(is_expired) && !is_subscribed(topic) && !is_pending();
             if expires {
                 changes.push(tombstone(name, topic, partition));
             } else {

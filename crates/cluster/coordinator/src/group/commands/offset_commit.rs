@@ -8,7 +8,7 @@
 //! A commit is one batch. Outside a transaction, one of more than [`ATOMIC_MAX`] partitions may take several, so that a
 //! member can commit however many partitions it has.
 
-use chronik_types::{ErrorCode, Millis};
+use chronik_types::ErrorCode;
 use chronik_wire::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 
 use super::too_long::TEXT_BYTES_MAX;

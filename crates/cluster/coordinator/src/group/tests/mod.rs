@@ -97,7 +97,12 @@ impl World {
     pub(super) fn new(options: GroupConfig) -> World {
         let options = Arc::new(options);
         let cluster = Cluster::default();
-        let at = EventContext { date: Millis(1_000_000), expiry_time: Millis(1_000_000), clock: Millis(0), view: &cluster };
+        let at = EventContext {
+            date: Millis(1_000_000),
+            expiry_time: Millis(1_000_000),
+            clock: Millis(0),
+            view: &cluster,
+        };
         let log = Log { epoch: LeaderEpoch(1), end: Offset(0), committed: Offset(0) };
         let shard = GroupShard::new(Arc::clone(&options), Machine::default(), log, SortedSet::new(), &at);
         World {
@@ -114,8 +119,12 @@ impl World {
     }
 
     fn with<R>(&mut self, act: impl FnOnce(&mut GroupShard<u64>, &EventContext<'_>) -> R) -> R {
-        let at =
-            EventContext { date: Millis(1_000_000 + self.now), expiry_time: Millis(1_000_000 + self.now), clock: Millis(self.now), view: &self.cluster };
+        let at = EventContext {
+            date: Millis(1_000_000 + self.now),
+            expiry_time: Millis(1_000_000 + self.now),
+            clock: Millis(self.now),
+            view: &self.cluster,
+        };
         act(&mut self.shard, &at)
     }
 

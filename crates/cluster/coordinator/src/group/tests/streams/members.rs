@@ -47,7 +47,12 @@ fn a_standby_is_kept_until_it_can_become_active() {
     let swapped =
         world.shard.state().streams[&name].target.values().rev().map(|it| (**it).clone()).collect::<Vec<_>>();
     let mut draft = modern::Draft::<crate::group::streams::Streams>::new(world.shard.state(), &name);
-    let at = EventContext { date: Millis(1_000_000), expiry_time: Millis(1_000_000), clock: Millis(0), view: &world.cluster };
+    let at = EventContext {
+        date: Millis(1_000_000),
+        expiry_time: Millis(1_000_000),
+        clock: Millis(0),
+        view: &world.cluster,
+    };
     world.shard.raise_epoch(&at, &mut draft, true);
     world
         .shard
