@@ -280,10 +280,7 @@ fn assess(cleaner: &Cleaner, partition: &Partition, now: Millis) -> (Option<(Log
 /// Picks the dirtiest log that is due for compaction and creates its job. Blocks.
 fn pick(cleaner: &Cleaner) -> Option<Job> {
     let mut dirty = cleaner.choosing.lock();
-    if !cleaner.clocks.is_trusted(&*cleaner.env) {
-        return None;
-    }
-    let now = cleaner.clocks.now(&*cleaner.env);
+    let now = cleaner.clocks.expiry_time(&*cleaner.env);
     let partitions = cleaner.checkpoints.partitions();
     partitions.visit(Work::Compaction, now, |partition| {
         let (log, next) = assess(cleaner, partition, now);
@@ -328,6 +325,7 @@ fn begin(
     let range = LogToClean { first_dirty, ..*log_to_clean };
     let mut cleaning =
         partition.with_log(|log, _| log.begin_cleaning(&range, map, now, &permit)).flatten()?;
+    cleaning.date_horizons(cleaner.clocks.date(&*cleaner.env));
     let lag_max = Duration::from_millis(cleaner.config.load().replication.lag_max_ms);
     if let Some(offset) = partition.lowest_fetch_offset(cleaner.env.elapsed(), lag_max) {
         cleaning.keep_deletes_from(offset);

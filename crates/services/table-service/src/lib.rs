@@ -158,7 +158,7 @@ impl Service for Tables {
                     pending.unknown.push(format!("it has not loaded the table of {}", handle.topic));
                     continue;
                 };
-                let now = self.env().now();
+                let now = self.cluster.clocks.date(self.env());
                 let ask = move || {
                     let mut asked = None;
                     let _ = maintenance::plan(&table, &policy, now, |rows| {

@@ -39,11 +39,10 @@ impl Tiering {
         id: &PartitionId,
         topic: &TopicConfig,
         log: &mut Log,
-        bound: Offset,
+        (bound, now): (Offset, Millis),
     ) -> Option<Expiries> {
         let lineage = Lineage::of(log);
         let Limits { ms, bytes } = Limits::of_retention(topic);
-        let now = self.cluster.clocks.now(self.env());
         let (former, by_size, by_time) = self.remote.with(id.topic_id, id.index, |segments| {
             let uploaded_end = segments.uploaded_end(&lineage).unwrap_or(lineage.start);
             let uploaded_end =
@@ -69,7 +68,7 @@ impl Job {
         let settings = self.partition.settings();
         let plan = move |log: &mut Log, high_watermark| {
             let bound = log.retained_from().min(high_watermark);
-            Ok(tiering.plan_expiry(&id, &settings.topic, log, bound))
+            Ok(tiering.plan_expiry(&id, &settings.topic, log, (bound, tiering.cluster.clocks.expiry_time(tiering.env()))))
         };
         let Expiries { starts, deadline, mut lineage } = self.with_log(plan).await?.ok_or(Failure::Stale)?;
         self.wake_at(deadline);

@@ -229,7 +229,7 @@ impl Tiering {
             let id = id_of(&partition);
             let expire = |log: &mut chronik_log::Log, _| {
                 let bound = if topic.schedule.is_some() { log.retained_from() } else { log.end_offset() };
-                Some((log.start_offset(), self.plan_expiry(&id, topic, log, bound)?.starts))
+                Some((log.start_offset(), self.plan_expiry(&id, topic, log, (bound, self.cluster.clocks.date(self.env())))?.starts))
             };
             if !topic.remote_storage {
                 continue;

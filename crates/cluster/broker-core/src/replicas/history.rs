@@ -63,7 +63,7 @@ impl Replicas {
         });
         let new = self.metrics.deletions.take();
         if !new.is_empty() {
-            let now = self.cluster.env.now();
+            let now = self.cluster.clocks.timestamp(&*self.cluster.env);
             entries.extend(new.into_iter().map(|deletion| (now, Entry::from(deletion))));
             recent.unwritten_rounds.get_or_insert(0);
             thin_out(entries);

@@ -83,7 +83,7 @@ impl Replicas {
     /// Returns what retention and compaction are going to take of the users' logs here, and the deleted topics whose
     /// time is over. Blocks.
     fn ask_logs(&self) -> Pending {
-        let now = self.cluster.env.now();
+        let now = self.cluster.clocks.date(&*self.cluster.env);
         let mut pending = Pending::default();
         let all = self.partitions.all();
         for partition in all.iter().filter(|it| self.cluster.internal_topic(&it.name.topic).is_none()) {

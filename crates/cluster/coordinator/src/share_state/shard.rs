@@ -193,7 +193,7 @@ impl Coordinator for ShareStates {
             // These topics were deleted while the partition had no coordinator, or their tombstones were refused.
             let unknown = |topic| at.view.topic_by_id(topic).is_none().then(Name::default);
             self.delete(at.view.trust(), Reason::UnknownTopic, unknown);
-            self.snapshot_cold(at.now);
+            self.snapshot_cold(at.date);
         }
         if self.next_prune <= at.clock {
             self.next_prune = Millis(at.clock.0 + self.options.prune_interval_ms);

@@ -126,7 +126,7 @@ pub(super) struct Moves {
 }
 
 impl Moves {
-    /// Takes over the copies that former controllers have begun. Their sizes are unknown, so they count as large.
+    /// Takes over the copies that former controllers have begun. They count as large until their leaders report.
     pub(super) fn inherit(state: &ClusterState, now: Duration) -> Moves {
         let copying = state.reassigning().filter_map(|(topic, index, partition)| {
             let swap = partition.automatic_swap()?;
@@ -160,10 +160,18 @@ impl Moves {
         moves.collect()
     }
 
-    /// Notes the size that a broker reports of a replica.
-    pub(super) fn note_size(&mut self, broker: NodeId, key: PartitionKey, bytes: u64, now: Duration) {
-        if let Some(copy) = self.copying.get_mut(&key).filter(|it| it.swap.to == broker && bytes > it.copied)
-        {
+    /// Notes the size that a broker reports of a replica. The leader's is what a copy has to reach.
+    pub(super) fn note_size(
+        &mut self,
+        state: &ClusterState,
+        (broker, key): (NodeId, PartitionKey),
+        bytes: u64,
+        now: Duration,
+    ) {
+        let Some(copy) = self.copying.get_mut(&key) else { return };
+        if state.find(key).is_some_and(|(_, _, partition)| partition.leader == broker) {
+            copy.bytes = bytes;
+        } else if copy.swap.to == broker && bytes > copy.copied {
             copy.copied = bytes;
             copy.grown_at = now;
         }
@@ -314,5 +322,38 @@ impl Moves {
                 (_, None) => {}
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_metadata::records::{Change, PartitionRecord, TopicRecord};
+    use chronik_types::{PartitionIndex, TopicId};
+
+    use super::*;
+
+    #[test]
+    fn an_inherited_copy_is_as_large_as_its_leader_reports() {
+        let key @ (topic_id, _) = (TopicId(uuid::Uuid::from_u128(7)), PartitionIndex(0));
+        let [leader, from, to] = [1, 2, 3].map(NodeId);
+        let mut state = ClusterState::default();
+        state.apply(&Change::new(TopicRecord { name: "t".into(), topic_id, ..Default::default() }));
+        let (replicas, isr) = (vec![leader, from, to], vec![leader, from]);
+        state.apply(&Change::new(PartitionRecord {
+            topic_id,
+            partition_id: key.1,
+            leader,
+            replicas,
+            isr,
+            ..Default::default()
+        }));
+        let now = Duration::ZERO;
+        let copy = Copying { swap: Swap { from, to }, bytes: COPIES_BYTES_MAX, copied: 0, grown_at: now };
+        let mut moves = Moves::default();
+        moves.copying.insert(key, copy);
+        for (broker, bytes) in [(leader, 1 << 30), (from, 5), (to, 1 << 28)] {
+            moves.note_size(&state, (broker, key), bytes, now);
+        }
+        assert_eq!(moves.copying.get(&key).map(|copy| (copy.bytes, copy.copied)), Some((1 << 30, 1 << 28)));
     }
 }

@@ -11,7 +11,7 @@ use chronik_types::Name;
 use chronik_types::PartitionIndex;
 use chronik_types::permit::{Deletion, Reason};
 
-use super::offset_commit::is_expired;
+use crate::ages::Ages;
 use super::offset_delete::deletion;
 use super::rebalance::after;
 use crate::group::kind::Existing;
@@ -35,6 +35,7 @@ impl<T> GroupShard<T> {
             }
         }
         if self.expiring.is_empty() {
+            self.ages.end_check();
             self.schedule_expiry(at);
         } else {
             self.timers.set(Timer::Expiry, at.clock);
@@ -47,7 +48,9 @@ impl<T> GroupShard<T> {
     }
 
     fn expire_group(&mut self, at: &EventContext<'_>, name: &Name) {
-        let expired = self.expired_offsets(at, name);
+        let mut ages = std::mem::take(&mut self.ages);
+        let expired = self.expired_offsets(at, &mut ages, name);
+        self.ages = ages;
         if !expired.is_empty() {
             self.write_many(self.tombstones(at.view.trust(), Reason::OffsetRetention, name, expired));
         }
@@ -58,18 +61,20 @@ impl<T> GroupShard<T> {
 
     /// Returns what a check of all groups would delete now.
     pub(in crate::group) fn pending_expiries(&self, at: &EventContext<'_>) -> Vec<Deletion> {
+        // The later clock names more.
+        let at = &EventContext { expiry_time: at.date, ..*at };
         let mut pending = Vec::new();
         for (name, _) in
             self.state().groups_with_offsets().filter(|(name, _)| !self.suspended.contains(*name))
         {
-            let expired = self.expired_offsets(at, name);
+            let expired = self.expired_offsets(at, &mut Ages::default(), name);
             pending.extend(expired.iter().map(|(topic, _)| deletion(Reason::OffsetRetention, name, topic)));
         }
         pending.dedup();
         pending
     }
 
-    fn expired_offsets(&self, at: &EventContext<'_>, name: &Name) -> Vec<(Name, PartitionIndex)> {
+    fn expired_offsets(&self, at: &EventContext<'_>, ages: &mut Ages, name: &Name) -> Vec<(Name, PartitionIndex)> {
         let mut expired = Vec::new();
         let pending = self.pending_partitions(name);
         let is_subscribed = self.subscriptions(name);
@@ -79,14 +84,19 @@ impl<T> GroupShard<T> {
                 Some(of) => base.filter(|_| !of.state.is_read_only()).map(|base| base.max(of.since)),
                 None => base,
             };
-            let retention_ms = self.options.offsets_retention_ms;
+            let is_expired = |base| match value.expire_timestamp {
+                ..0 => ages.age_ms(at, name, base) >= self.options.offsets_retention_ms,
+                // The client has chosen the retention.
+                end => {
+                    let committed = Millis(value.commit_timestamp);
+                    ages.age_ms(at, name, committed) >= end.saturating_sub(committed.0)
+                }
+            };
             let is_pending = || {
                 pending.contains(&(topic.clone(), partition))
                     && !chronik_types::planted!(ExpirePendingOffsets)
             };
-            let expires = base.is_some_and(|base| is_expired(value, base, at.now, retention_ms))
-                && !is_subscribed(topic)
-                && !is_pending();
+            let expires = base.is_some_and(is_expired) && !is_subscribed(topic) && !is_pending();
             if expires {
                 expired.push((topic.clone(), partition));
             }
