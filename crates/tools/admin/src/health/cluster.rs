@@ -100,8 +100,8 @@ pub fn partitions(facts: &Facts) -> Vec<Judged<'_>> {
 }
 
 /// What to do if no controller leads the quorum.
-pub const NO_QUORUM_REMEDY: &str = "start controllers until a majority runs; if most have lost their disks, or a log says \
-     `has another history`, recover the quorum as docs/operate/disaster-recovery.md says";
+pub const NO_QUORUM_REMEDY: &str = "start controllers until a majority runs; if most have lost their disks, or a \
+     log says `has another history`, recover the quorum as docs/operate/disaster-recovery.md says";
 
 /// Returns what the facts show to be wrong: with the quorum first, then with partitions, brokers and disks.
 pub(super) fn problems(facts: &Facts) -> Vec<Finding> {
