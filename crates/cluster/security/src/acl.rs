@@ -186,6 +186,39 @@ pub fn writers_without_own_acl(
     writers().map(|acl| Arc::from(&*acl.principal)).filter(lacks).collect()
 }
 
+/// Says why the ACLs protect records less in a topic called `new` than in one called `old`, if they may. Entries are
+/// compared by their principals and hosts as written.
+pub fn weaker_protection(
+    rules: &AuthorizerConfig,
+    state: &ClusterState,
+    old: &str,
+    new: &str,
+) -> Option<String> {
+    let all = |name| state.acls_of(ResourceType::Topic, name);
+    let lacks = |name, acl: &Acl, operation| {
+        !all(name).any(|other| {
+            other.permission == acl.permission
+                && covers(other, operation)
+                && (other.principal == acl.principal || &*other.principal == WILDCARD_PRINCIPAL)
+                && (other.host == acl.host || &*other.host == WILDCARD)
+        })
+    };
+    let is_open = |name| rules.allow_if_no_acl && all(name).next().is_none();
+    let denies = |acl: &Acl| acl.permission == Permission::Deny;
+    if let Some(acl) = all(old).find(|acl| denies(acl) && lacks(new, acl, acl.operation)) {
+        return Some(format!("the ACL `{acl}` would no longer apply. Add one like it for {new}"));
+    }
+    if is_open(old) {
+        return None;
+    }
+    if is_open(new) {
+        return Some(format!("no ACL covers that name, so everybody could read it. Add one for {new}"));
+    }
+    let mut readers = all(new).filter(|acl| !denies(acl) && covers(acl, Operation::Read));
+    let acl = readers.find(|acl| lacks(old, acl, Operation::Read))?;
+    Some(format!("the ACL `{acl}` would give it new readers. Add one like it for {old} if that is meant"))
+}
+
 fn by_acls(
     rules: &AuthorizerConfig,
     state: &ClusterState,
@@ -332,6 +365,24 @@ mod tests {
         let principal = Principal::user(user);
         let requester = Requester { principal: &principal, address: "10.0.0.1".parse().unwrap() };
         authorize(rules, state, requester, Action { operation, resource: ResourceType::Topic, name })
+    }
+
+    #[test]
+    fn another_name_must_keep_denials_and_add_no_readers() {
+        let open = AuthorizerConfig { allow_if_no_acl: true, ..AuthorizerConfig::default() };
+        for (acls, is_weaker) in [
+            (&[][..], false),
+            (&["ALLOW ann READ pay-2"], false),
+            (&["ALLOW ann READ pay"], true),
+            (&["ALLOW ann ALL pay", "ALLOW ann READ pay-2", "ALLOW bob WRITE pay-2"], false),
+            (&["ALLOW ann ALL pay+", "ALLOW bob READ pay-+"], true),
+            (&["ALLOW ann ALL *", "DENY ann READ pay"], true),
+            (&["ALLOW ann ALL *", "DENY ann READ pay", "DENY ann READ pay-2 10.0.0.1"], true),
+            (&["ALLOW ann ALL *", "DENY ann READ pay", "DENY ann ALL pay-2"], false),
+        ] {
+            let found = weaker_protection(&open, &state(acls), "pay", "pay-2");
+            assert_eq!(found.is_some(), is_weaker, "{acls:?}: {found:?}");
+        }
     }
 
     #[test]

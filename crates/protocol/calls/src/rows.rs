@@ -56,6 +56,10 @@ crate::call::calls! {
     MeasureKeptLogs {} -> SortedMap<TopicId, u64>,
         versions 0.., by EachBroker, needs [Describe on Cluster], Reads;
 
+    /// Refuses a name for a deleted topic under which the broker would protect its records less than it did.
+    CheckUndeleteName { topic_id: TopicId, name: String } -> (),
+        versions 0.., by EachBroker, needs [Describe on Cluster], Reads;
+
     /// The first step of an undelete: recovers the broker's logs of a deleted topic, and returns how far they go.
     RecoverKeptLogs { topic_id: TopicId } -> Vec<undelete::KeptReplica>,
         versions 0.., by EachBroker, needs [Alter on Cluster], Changes (topic_id);

@@ -6,8 +6,8 @@ use anyhow::{Context, Result, bail};
 pub use chronik_calls::undelete::Deleted;
 use chronik_calls::undelete::{Led, Plan, Request};
 use chronik_calls::{
-    AbortKeptTransactions, BeginUndelete, FinishUndelete, ListDeletedTopics, MeasureKeptLogs,
-    MoveKeptSegments, PurgeDeletedTopic, RecoverKeptLogs,
+    AbortKeptTransactions, BeginUndelete, CheckUndeleteName, FinishUndelete, ListDeletedTopics,
+    MeasureKeptLogs, MoveKeptSegments, PurgeDeletedTopic, RecoverKeptLogs,
 };
 use chronik_types::SortedMap;
 use chronik_types::{NodeId, Offset, PartitionIndex, TopicId};
@@ -63,7 +63,7 @@ impl Undelete {
     /// Has the brokers recover their logs, and the controller create the read-only topic `name` from them.
     ///
     /// # Errors
-    /// A running broker does not answer, or the controller refuses.
+    /// A running broker does not answer or would protect `name` less, or the controller refuses.
     pub fn begin(
         client: &mut Client,
         deleted: &Deleted,
@@ -76,6 +76,13 @@ impl Undelete {
         let replicas = client.retry(|client| {
             let mut replicas = Vec::new();
             for broker in client.brokers()? {
+                if name != deleted.name && deleted.returning_as.is_none() {
+                    client.ask(
+                        Some(broker),
+                        &subject,
+                        &CheckUndeleteName { topic_id, name: name.to_owned() },
+                    )?;
+                }
                 replicas.extend(client.ask(Some(broker), &subject, &RecoverKeptLogs { topic_id })?);
             }
             Ok(replicas)

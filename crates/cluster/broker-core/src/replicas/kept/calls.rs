@@ -4,10 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_calls::undelete::{KeptReplica, Led};
-use chronik_calls::{AbortKeptTransactions, MeasureKeptLogs, RecoverKeptLogs, Refusal};
+use chronik_calls::{AbortKeptTransactions, CheckUndeleteName, MeasureKeptLogs, RecoverKeptLogs, Refusal};
+use chronik_config::matches_pattern;
+use chronik_security::acl::weaker_protection;
 use chronik_types::{ErrorCode, LeaderEpoch, TopicId};
 
 use crate::calls::Handlers;
+use crate::cluster::Cluster;
 use crate::replicas::Replicas;
 
 /// For how long after its first step an undelete may count on the logs.
@@ -19,11 +22,32 @@ pub(crate) fn add_handlers(replicas: &Arc<Replicas>, handlers: &mut Handlers) {
         let measure = move || reconcile.lock().kept.iter().map(|(id, kept)| (*id, kept.bytes())).collect();
         Ok(replicas.cluster.run_maintenance(measure).await)
     });
+    handlers.add(&replicas.cluster, |cluster, _, CheckUndeleteName { topic_id, name }| async move {
+        check_name(&cluster, topic_id, &name)
+    });
     handlers.add(replicas, |replicas, _, RecoverKeptLogs { topic_id }| recover(replicas, topic_id));
     handlers.add(replicas, |replicas, _, AbortKeptTransactions { topic_id }| async move {
         let here = Arc::clone(&replicas);
         Ok(replicas.cluster.run_maintenance(move || abort(&here, topic_id)).await)
     });
+}
+
+/// ACLs and the audit of reads go by a topic's name. Only a broker knows its own settings for them.
+fn check_name(cluster: &Cluster, id: TopicId, new: &str) -> Result<(), Refusal> {
+    let image = cluster.image();
+    let old = image.state.kept_topic(id).ok_or(ErrorCode::UnknownTopicId)?.name;
+    let options = &cluster.options;
+    let is_audited = |name| options.audited_reads.iter().any(|pattern| matches_pattern(pattern, name));
+    let reason = if is_audited(&old) && !is_audited(new) {
+        Some(format!("its readers would no longer be audited. Add {new} to chronik.audit.reads"))
+    } else {
+        options.authorizer.as_ref().and_then(|rules| weaker_protection(rules, &image.state, &old, new))
+    };
+    let Some(reason) = reason else { return Ok(()) };
+    Err(Refusal::new(
+        ErrorCode::PolicyViolation,
+        format!("As {new}, {reason}, or choose another name with --as."),
+    ))
 }
 
 async fn recover(replicas: Arc<Replicas>, id: TopicId) -> Result<Vec<KeptReplica>, Refusal> {
