@@ -94,6 +94,7 @@ def test_kept_logs_go_by_a_purge_by_their_size_and_by_their_time(broker):
     run("config set chronik.topic.undelete.bytes=10000")
     wait_removed(broker, "large")
     refused(run, "topic undelete large", "--accept-loss")
+    assert [one["canReturn"][:3] for one in kept(run)] == ["yes", "no:"]
     assert "missing" not in run("topic undelete small --dry-run")
     run("config set chronik.topic.undelete.ms=1")
     run("topic create brief")

@@ -52,8 +52,8 @@ crate::call::calls! {
     PurgeDeletedTopic { topic: String, topic_id: TopicId } -> (),
         versions 0.., by Controller, needs [Delete on Topic(topic)], Changes (topic, topic_id);
 
-    /// Returns the bytes that the broker's disks hold of each deleted topic.
-    MeasureKeptLogs {} -> SortedMap<TopicId, u64>,
+    /// Returns the logs of deleted topics that the broker's disks hold, each with its size in bytes.
+    ListKeptLogs {} -> SortedMap<TopicId, SortedMap<PartitionIndex, u64>>,
         versions 0.., by EachBroker, needs [Describe on Cluster], Reads;
 
     /// Refuses a name for a deleted topic under which the broker would protect its records less than it did.

@@ -6,8 +6,8 @@ use anyhow::{Context, Result, bail};
 pub use chronik_calls::undelete::Deleted;
 use chronik_calls::undelete::{Led, Plan, Request};
 use chronik_calls::{
-    AbortKeptTransactions, BeginUndelete, CheckUndeleteName, FinishUndelete, ListDeletedTopics,
-    MeasureKeptLogs, MoveKeptSegments, PurgeDeletedTopic, RecoverKeptLogs,
+    AbortKeptTransactions, BeginUndelete, CheckUndeleteName, FinishUndelete, ListDeletedTopics, ListKeptLogs,
+    MoveKeptSegments, PurgeDeletedTopic, RecoverKeptLogs,
 };
 use chronik_types::SortedMap;
 use chronik_types::{NodeId, Offset, PartitionIndex, TopicId};
@@ -30,15 +30,20 @@ pub fn list(client: &mut Client) -> Result<Vec<Deleted>, Error> {
     Ok(all)
 }
 
-/// Returns the bytes that the brokers which answer hold of each deleted topic, over all replicas.
-pub fn sizes(client: &mut Client) -> SortedMap<TopicId, u64> {
-    let mut sizes = SortedMap::new();
-    for broker in client.brokers().unwrap_or_default() {
-        for (id, bytes) in client.ask(Some(broker), SUBJECT, &MeasureKeptLogs {}).unwrap_or_default() {
-            *sizes.entry(id).or_default() += bytes;
+/// The bytes on all replicas of each partition of a deleted topic that has a log left.
+pub type Logs = SortedMap<PartitionIndex, u64>;
+
+/// Returns the logs of deleted topics on the running brokers, unless one of those does not answer.
+pub fn logs(client: &mut Client) -> Option<SortedMap<TopicId, Logs>> {
+    let mut all = SortedMap::<TopicId, Logs>::new();
+    for broker in client.brokers().ok()? {
+        for (id, logs) in client.ask(Some(broker), SUBJECT, &ListKeptLogs {}).ok()? {
+            for (partition, bytes) in logs {
+                *all.entry(id).or_default().entry(partition).or_default() += bytes;
+            }
         }
     }
-    sizes
+    Some(all)
 }
 
 /// Has the brokers remove what they keep of a deleted topic.

@@ -127,6 +127,21 @@ impl TopicPolicy {
     pub fn has_totals_on(&self, topic: &str) -> bool {
         self.rules.iter().any(|rule| !rule.totals.is_empty() && rule.selects(topic))
     }
+
+    /// Returns a test for the topics under a rule whose `total.retention.bytes` the `kept` topics have used up. Those
+    /// without a limit count as nothing: they are older than the rule. `kept` is read only if a rule has such a total.
+    pub fn used_up_by(&self, kept: impl Iterator<Item = (String, Footprint)>) -> impl Fn(&str) -> bool {
+        let mut sums: Vec<_> =
+            self.rules.iter().filter_map(|rule| Some((rule, rule.total_bytes()?, Sum::default()))).collect();
+        if !sums.is_empty() {
+            for (name, footprint) in kept {
+                for (.., sum) in sums.iter_mut().filter(|(rule, ..)| rule.selects(&name)) {
+                    *sum = sum.plus(1, footprint);
+                }
+            }
+        }
+        move |topic| sums.iter().any(|(rule, most, sum)| sum.bytes >= (*most).into() && rule.selects(topic))
+    }
 }
 
 impl Totals {

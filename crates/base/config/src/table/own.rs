@@ -93,7 +93,7 @@ keys! { OWN, Broker;
     "chronik.topic.undelete.ms", Long = "-1", Min(-1), Medium, ClusterWide, public, Acts,
         "How long the controller keeps a deleted topic for `chronik topic undelete`; -1 is log.segment.delete.delay.ms.";
     "chronik.topic.undelete.bytes", Long = "107374182400", Min(0), Low, ClusterWide, public, Acts,
-        "The most disk space that the logs of deleted topics take on one broker; beyond it, the oldest go early.";
+        "The most disk space that the logs of deleted topics take on one broker; a topic that does not fit is lost.";
     "chronik.tier.url", String = null, Any, High, ReadOnly, public, Acts,
         "Switches tiered storage on: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///FOLDER.";
     "chronik.tier.truststore.location", String = null, Any, Low, ReadOnly, public, Acts,

@@ -167,3 +167,24 @@ fn a_total_of_bytes_refuses_only_what_raises_it() {
         assert_eq!(reassign(&mut cluster, "a", replicas), Ok(()), "a move is never refused");
     }
 }
+
+#[test]
+fn a_team_keeps_no_more_deleted_topics_once_they_have_used_up_its_total() {
+    let mut cluster = Cluster::of(0);
+    let mut broker = registration(1);
+    broker.features.push(chronik_metadata::records::FeatureRangeRecord {
+        name: name(CHRONIK_FEATURE.name),
+        max_supported_version: CHRONIK_FEATURE.max,
+        ..Default::default()
+    });
+    let epoch = cluster.ask(broker).unwrap();
+    cluster.ask(heartbeat(1, epoch)).unwrap();
+    let rule = "team: total.retention.bytes<=1000 on a.*";
+    set(&mut cluster, ConfigResource::all_brokers(), "chronik.topic.rules", rule).unwrap();
+    for (seed, topic, is_kept) in [(1, "a1", true), (2, "a2", true), (3, "a3", false), (4, "b", true)] {
+        let new = CreateTopics { seed: Seed(seed), ..create(vec![limited(topic, 3, 1, "200")]) };
+        cluster.ask(new).remove(0).1.unwrap();
+        let id = cluster.ask(DeleteTopics { topics: vec![TopicRef::Name(name(topic))] })[0].id;
+        assert_eq!(cluster.state().is_kept(id), is_kept, "{topic}");
+    }
+}

@@ -3,6 +3,7 @@
 use anyhow::Result;
 use chronik_admin::facts::brokers;
 use chronik_admin::sizes::{records, sizes};
+use chronik_admin::text::counted;
 use chronik_admin::view::{self, Cell, View};
 use chronik_admin::{Client, Topic, mirror, undelete};
 
@@ -14,7 +15,7 @@ pub struct Arguments {
     /// Show Kafka's internal topics too, such as __consumer_offsets
     #[arg(long)]
     internal: bool,
-    /// Show the deleted topics that `chronik topic undelete` can bring back instead
+    /// Show the deleted topics that are kept instead, and whether `chronik topic undelete` can bring them back
     #[arg(long, conflicts_with = "internal")]
     deleted: bool,
 }
@@ -49,16 +50,27 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
 
 fn list_deleted(client: &mut Client, printer: &mut Printer) -> Result<()> {
     let deleted = undelete::list(client)?;
-    let sizes = undelete::sizes(client);
+    let logs = undelete::logs(client);
+    let logs_of = |one: &undelete::Deleted| {
+        let logs = logs.as_ref().filter(|_| one.returning_as.is_none())?;
+        Some(logs.get(&one.topic_id).cloned().unwrap_or_default())
+    };
+    let returns = |one: &undelete::Deleted| {
+        Some(match (one.partitions as usize).saturating_sub(logs_of(one)?.len()) {
+            0 => "yes".to_owned(),
+            lost => format!("no: the running brokers have no log of {}", counted(lost, "partition")),
+        })
+    };
     let list = View::of(&deleted)
         .field("name", "Name", Cell::Text, |one| &one.name)
         .field("id", "Id", Cell::Code, |one| one.topic_id.to_string())
         .field("partitions", "Partitions", Cell::Count, |one| one.partitions)
-        .field("bytes", "On disks", Cell::Bytes, |one| sizes.get(&one.topic_id).copied())
+        .field("bytes", "On disks", Cell::Bytes, |one| logs_of(one).map(|logs| logs.values().sum::<u64>()))
         .field("deletedAt", "Deleted", Cell::Time, |one| one.deleted_at.0)
         .field("keptUntil", "Kept until", Cell::Time, |one| {
             one.returning_as.is_none().then_some(one.kept_until.0)
         })
-        .field("returningAs", "Returning as", Cell::Text, |one| &one.returning_as);
+        .field("returningAs", "Returning as", Cell::Text, |one| &one.returning_as)
+        .field("canReturn", "Can return", Cell::Text, returns);
     printer.list(&list, "no deleted topic is kept; chronik.topic.undelete.ms says for how long they are")
 }

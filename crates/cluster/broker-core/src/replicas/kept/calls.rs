@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_calls::undelete::{KeptReplica, Led};
-use chronik_calls::{AbortKeptTransactions, CheckUndeleteName, MeasureKeptLogs, RecoverKeptLogs, Refusal};
+use chronik_calls::{AbortKeptTransactions, CheckUndeleteName, ListKeptLogs, RecoverKeptLogs, Refusal};
 use chronik_config::matches_pattern;
 use chronik_security::acl::weaker_protection;
 use chronik_types::{ErrorCode, LeaderEpoch, TopicId};
 
+use super::KeptLogs;
 use crate::calls::Handlers;
 use crate::cluster::Cluster;
 use crate::replicas::Replicas;
@@ -17,10 +18,11 @@ use crate::replicas::Replicas;
 const NEEDED_FOR: Duration = Duration::from_mins(10);
 
 pub(crate) fn add_handlers(replicas: &Arc<Replicas>, handlers: &mut Handlers) {
-    handlers.add(replicas, |replicas, _, MeasureKeptLogs {}| async move {
+    handlers.add(replicas, |replicas, _, ListKeptLogs {}| async move {
         let reconcile = Arc::clone(&replicas.reconcile);
-        let measure = move || reconcile.lock().kept.iter().map(|(id, kept)| (*id, kept.bytes())).collect();
-        Ok(replicas.cluster.run_maintenance(measure).await)
+        let sizes = |kept: &KeptLogs| kept.logs.iter().map(|log| (log.partition, log.bytes)).collect();
+        let list = move || reconcile.lock().kept.iter().map(|(id, kept)| (*id, sizes(kept))).collect();
+        Ok(replicas.cluster.run_maintenance(list).await)
     });
     handlers.add(&replicas.cluster, |cluster, _, CheckUndeleteName { topic_id, name }| async move {
         check_name(&cluster, topic_id, &name)

@@ -1,5 +1,5 @@
-//! Removes kept logs early: beyond `chronik.topic.undelete.bytes`, and before a disk is full. The topic that was deleted
-//! first goes first.
+//! Removes kept logs early: beyond `chronik.topic.undelete.bytes`, and before a disk is full. Under that bound, no
+//! deletion displaces an earlier one. A disk that fills takes the largest topic first, so that the fewest are lost.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ const HEADROOM_BYTES: u64 = 5 << 30;
 const START_HEADROOM_BYTES: u64 = 16 << 20;
 
 impl KeptLogs {
-    pub(super) fn bytes(&self) -> u64 {
+    fn bytes(&self) -> u64 {
         self.logs.iter().map(|log| log.bytes).sum()
     }
 }
@@ -70,15 +70,17 @@ fn enforce(replicas: &Replicas) {
     let unneeded = reconcile.kept.iter().filter(|(_, kept)| kept.needed_until <= now);
     let mut topics: Vec<_> = unneeded.map(|(id, kept)| (*id, kept.deleted_at, kept.bytes())).collect();
     drop(reconcile);
-    // A topic that exceeds the bound alone displaces no other.
-    topics.sort_by_key(|&(_, deleted_at, bytes)| (bytes <= bytes_max, deleted_at));
-    let mut total: u64 = topics.iter().map(|(.., bytes)| bytes).sum();
-    for (id, _, bytes) in topics {
-        if total > bytes_max {
+    topics.sort_by_key(|&(_, deleted_at, _)| deleted_at);
+    let mut left = bytes_max;
+    for &(id, _, bytes) in &topics {
+        if bytes <= left {
+            left -= bytes;
+        } else {
             remove(replicas, id, "chronik.topic.undelete.bytes is exceeded", |_| true);
-            total -= bytes;
-            continue;
         }
+    }
+    topics.sort_by_key(|&(.., bytes)| bytes);
+    for (id, ..) in topics.into_iter().rev() {
         let short = short_dirs(replicas);
         if short.is_empty() {
             return;

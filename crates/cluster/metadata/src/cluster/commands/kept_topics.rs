@@ -3,7 +3,7 @@
 //! A topic is kept by the batch that removes it, so no broker sees it gone without knowing that.
 
 use chronik_config::stored::{self, PastCompaction, Stored};
-use chronik_config::{Grant, KeptTopic, UndeleteConfig};
+use chronik_config::{Footprint, Grant, KeptTopic, TopicPolicy, UndeleteConfig};
 use chronik_types::{ErrorCode, SortedMap, TopicId};
 
 use super::alter_configs::{VALUE_MAX, record};
@@ -91,12 +91,19 @@ pub(super) fn check_deletion(context: &Context<'_>, topic: &Topic) -> Result<(),
 /// Returns the records that keep topics which are being deleted. Kafka's nodes would keep nothing.
 pub(super) fn keep<'a>(context: &Context<'_>, names: impl Iterator<Item = &'a Name>) -> Vec<Change> {
     let state = context.state;
-    if state.kafka_node().is_some() || UndeleteConfig::resolve(&configuration::layers(context)).kept_ms == 0 {
+    let layers = configuration::layers(context);
+    if state.kafka_node().is_some() || UndeleteConfig::resolve(&layers).kept_ms == 0 {
         return Vec::new();
     }
+    // Otherwise a team could fill the bucket and the room for kept logs by deleting its topics again and again.
+    let rules = TopicPolicy::resolve(&layers);
+    let is_used_up = rules.used_up_by(state.kept_ids().filter_map(|id| state.kept_topic(id)).map(|kept| {
+        let replicas = kept.partitions as u64 * kept.replication_factor as u64;
+        (kept.name, Footprint { replicas, ..Footprint::default() }.with_settings(&kept.settings, &layers))
+    }));
     let mut bytes = 0;
     names
-        .filter(|name| guard_internal_topics::find(context, name).is_none())
+        .filter(|name| guard_internal_topics::find(context, name).is_none() && !is_used_up(name))
         .filter_map(|name| state.topic_named(name))
         .filter(|topic| topic.partitions.len() as i64 <= PARTITIONS_MAX)
         .filter_map(|topic| {
