@@ -64,6 +64,11 @@ pub trait View {
     fn topic(&self, name: &str) -> Option<TopicView>;
     /// A topic by its id.
     fn topic_by_id(&self, id: TopicId) -> Option<TopicView>;
+    /// Whether the groups' state in a deleted topic stays, for an undelete. That also holds while this view has yet
+    /// to learn of the deletion.
+    fn may_return(&self, _id: TopicId) -> bool {
+        false
+    }
     /// The racks that have a replica of the partition, sorted, each once.
     fn racks(&self, topic: TopicId, partition: PartitionIndex) -> Vec<Name>;
     /// Every topic's name, sorted.
@@ -118,6 +123,10 @@ impl View for MetadataImage {
     fn topic_by_id(&self, id: TopicId) -> Option<TopicView> {
         let topic = self.state.topic(id)?;
         Some(TopicView { id, name: topic.name.clone(), partitions: topic.partitions.len() })
+    }
+
+    fn may_return(&self, id: TopicId) -> bool {
+        self.state.is_kept(id) || self.state.topic(id).is_some()
     }
 
     fn racks(&self, topic: TopicId, partition: PartitionIndex) -> Vec<Name> {

@@ -56,6 +56,10 @@ crate::call::calls! {
     ListKeptLogs {} -> SortedMap<TopicId, SortedMap<PartitionIndex, u64>>,
         versions 0.., by EachBroker, needs [Describe on Cluster], Reads;
 
+    /// Returns where the groups of the broker's coordinators are in a topic, or were when it was deleted and kept.
+    ListGroupPositions { topic_id: TopicId, name: String } -> undelete::GroupPositions,
+        versions 0.., by EachBroker, needs [Alter on Cluster], Reads;
+
     /// Refuses a name for a deleted topic under which the broker would protect its records less than it did.
     CheckUndeleteName { topic_id: TopicId, name: String } -> (),
         versions 0.., by EachBroker, needs [Describe on Cluster], Reads;

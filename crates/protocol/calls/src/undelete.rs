@@ -24,6 +24,27 @@ crate::field::messages! {
         pub end: Offset,
     }
 
+    /// Where a group is, or was, in one partition.
+    pub struct GroupPosition {
+        pub group: String,
+        pub is_share: bool,
+        pub partition: PartitionIndex,
+        /// Its committed offset. In a share group, the first that is not finished.
+        pub offset: Offset,
+        /// What was committed with the offset.
+        pub metadata: String,
+        /// How many later records a share group has finished.
+        pub finished_later: u64,
+    }
+
+    /// What one broker's coordinators know of the groups in a topic.
+    #[derive(Default)]
+    pub struct GroupPositions {
+        pub positions: Vec<GroupPosition>,
+        /// The partitions of the coordinators' topics that this broker does not serve.
+        pub unserved: Vec<String>,
+    }
+
     /// What to bring back, and from which logs.
     #[derive(Default)]
     pub struct Request {

@@ -12,6 +12,7 @@ use chronik_calls::{
 use chronik_types::SortedMap;
 use chronik_types::{NodeId, Offset, PartitionIndex, TopicId};
 
+use crate::group::Standing;
 use crate::records::POLL;
 use crate::retention::Loss;
 use crate::schedule::TARGET_KEY;
@@ -62,6 +63,8 @@ pub struct Undelete {
     pub plan: Plan,
     /// Each partition as its leader has last described it, with all transactions that this run has aborted.
     pub partitions: SortedMap<PartitionIndex, (NodeId, Led)>,
+    /// The groups to which [`Undelete::finish`] gives their offsets. It leaves an obstacle in those that get none.
+    pub groups: Vec<Standing>,
 }
 
 impl Undelete {
@@ -94,11 +97,17 @@ impl Undelete {
         })?;
         let request = Request { topic_id, name: name.to_owned(), replicas, accepts_loss, is_dry_run };
         let plan = client.ask_any(&subject, &BeginUndelete { request })?;
-        Ok(Undelete { deleted: deleted.clone(), name: name.to_owned(), plan, partitions: SortedMap::new() })
+        Ok(Undelete {
+            deleted: deleted.clone(),
+            name: name.to_owned(),
+            plan,
+            partitions: SortedMap::new(),
+            groups: Vec::new(),
+        })
     }
 
-    /// Gives the topic its remote segments, aborts its open transactions, and makes it writable. Returns whether it has
-    /// its former retention again, which it gets only if that deletes nothing at once.
+    /// Gives the topic its remote segments, aborts its open transactions, sets its groups' offsets, and makes it
+    /// writable. Returns whether it has its former retention again, which it gets only if that deletes nothing at once.
     ///
     /// # Errors
     /// A partition has no leader, lacks records or is not replicated in time. The topic then stays read-only.
@@ -122,6 +131,14 @@ impl Undelete {
             Some(end) if led.end < *end => Some(format!("ends at offset {}, and not at {end}", led.end)),
             _ => (led.high_watermark < led.end).then(|| "has too few replicas in sync".to_owned()),
         })?;
+        for group in &mut self.groups {
+            let set = group.set(client, &self.name, |index| Some(self.partitions.get(&index)?.1.end));
+            group.obstacle = match set {
+                // The offsets stay until the last step, so the next run can set them.
+                Err(error) if error.is_retriable() => return Err(error.into()),
+                set => set.err().map(|error| error.to_string()),
+            };
+        }
         // The pending records of a schedule are needed for longer than its retention.
         let restores_retention = self.plan.switched_off.iter().all(|(key, _)| key != TARGET_KEY)
             && Loss::estimate(client, &Owner::Topic(self.name.clone()), &self.plan.retention)

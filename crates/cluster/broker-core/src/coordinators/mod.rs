@@ -6,6 +6,7 @@ pub mod groups;
 pub(crate) mod lag;
 pub mod markers;
 pub mod membership;
+mod positions;
 pub(crate) mod producer_connections;
 pub(crate) mod producer_ids;
 mod share_jobs;

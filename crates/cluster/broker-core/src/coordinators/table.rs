@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use chronik_calls::ListGroupPositions;
 use chronik_coordinator::engine::{self, Engine};
 use chronik_coordinator::group::Groups;
 use chronik_coordinator::share_state::ShareStates;
@@ -13,6 +14,7 @@ use chronik_runtime::tasks::Tasks;
 use futures_util::future::BoxFuture;
 
 use super::{Coordinators, Hosted};
+use crate::calls::Handlers;
 use crate::coordinators::topics::CoordinatorTopic;
 use crate::service::Service;
 
@@ -48,6 +50,13 @@ impl Coordinators {
 impl Service for Coordinators {
     fn stop(&self) -> BoxFuture<'_, ()> {
         Box::pin(self.engine.stop())
+    }
+
+    fn calls(self: Arc<Self>, handlers: &mut Handlers) {
+        handlers.add(&self, |coordinators, _, ListGroupPositions { topic_id, name }| async move {
+            let here = Arc::clone(&coordinators);
+            Ok(coordinators.cluster.run_maintenance(move || here.positions(topic_id, &name)).await)
+        });
     }
 
     fn metrics(&self) -> Page {

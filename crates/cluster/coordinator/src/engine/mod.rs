@@ -111,7 +111,7 @@ pub trait Coordinator: Send + Sized + 'static {
     /// Decides a request.
     fn handle(&mut self, at: &EventContext<'_>, request: Self::Request, token: Token<Self>);
     /// Handles the deletion of topics.
-    fn topics_deleted(&mut self, _topics: &[(TopicId, Name)]) {}
+    fn topics_deleted(&mut self, _view: &dyn View, _topics: &[(TopicId, Name)]) {}
     /// Fires the timers that are due.
     fn tick(&mut self, at: &EventContext<'_>);
     /// Returns the earliest timer deadline, on the monotonic clock.

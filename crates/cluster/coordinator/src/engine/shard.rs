@@ -477,7 +477,7 @@ impl<C: Coordinator> Shard<C> {
                     self.resume(serving, &now);
                 }
                 let deleted = std::mem::take(&mut *self.deleted.lock());
-                serving.coordinator.topics_deleted(&deleted);
+                serving.coordinator.topics_deleted(now.view, &deleted);
                 serving.coordinator.tick(&now);
             }))
         });

@@ -113,8 +113,8 @@ impl Coordinator for Groups {
         self.handle(at, request, token);
     }
 
-    fn topics_deleted(&mut self, topics: &[(TopicId, Name)]) {
-        self.topics_deleted(topics);
+    fn topics_deleted(&mut self, view: &dyn View, topics: &[(TopicId, Name)]) {
+        self.topics_deleted(view, topics);
     }
 
     fn tick(&mut self, at: &EventContext<'_>) {

@@ -11,7 +11,7 @@ use super::{Call, Outcome, StateRequest};
 use crate::engine::{Coordinator, Settings, Token, Work};
 use crate::ledger::{Ledger, Log};
 use crate::machine::Machine;
-use crate::view::EventContext;
+use crate::view::{EventContext, View};
 
 /// Asks the broker to move the log start offset up to this offset. The records from there on are committed and add up
 /// to the whole state.
@@ -158,9 +158,10 @@ impl Coordinator for ShareStates {
         }
     }
 
-    fn topics_deleted(&mut self, topics: &[(TopicId, Name)]) {
-        if !topics.is_empty() {
-            let deleted: SortedSet<TopicId> = topics.iter().map(|(id, _)| *id).collect();
+    fn topics_deleted(&mut self, view: &dyn View, topics: &[(TopicId, Name)]) {
+        let deleted: SortedSet<_> =
+            topics.iter().map(|(id, _)| *id).filter(|id| !view.may_return(*id)).collect();
+        if !deleted.is_empty() {
             self.delete(|topic| deleted.contains(&topic));
         }
     }
@@ -168,8 +169,9 @@ impl Coordinator for ShareStates {
     fn tick(&mut self, at: &EventContext<'_>) {
         if self.next_cold_snapshots <= at.clock {
             self.next_cold_snapshots = Millis(at.clock.0 + self.options.cold_snapshot_interval_ms);
-            // These topics were deleted while the partition had no coordinator, or their tombstones were refused.
-            self.delete(|topic| at.view.topic_by_id(topic).is_none());
+            // These topics are no longer kept, or were deleted while the partition had no coordinator, or their
+            // tombstones were refused.
+            self.delete(|topic| at.view.topic_by_id(topic).is_none() && !at.view.may_return(topic));
             self.snapshot_cold(at.now);
         }
         if self.next_prune <= at.clock {

@@ -61,6 +61,20 @@ pub struct ShareState {
 }
 
 impl Snapshot {
+    /// Returns the first offset that is not finished, and how many later ones are.
+    pub fn progress(&self) -> (Offset, u64) {
+        let is_finished = |batch: &&StateBatch| {
+            matches!(batch.state, DeliveryState::Acknowledged | DeliveryState::Archived)
+        };
+        self.batches.iter().filter(is_finished).fold((self.start_offset, 0), |(first, later), batch| {
+            if batch.first <= first {
+                (batch.last.next(), later)
+            } else {
+                (first, later + batch.last.next().0.abs_diff(batch.first.0))
+            }
+        })
+    }
+
     pub(super) fn apply(&mut self, update: &Update) {
         if update.leader_epoch != LeaderEpoch::NONE {
             self.leader_epoch = update.leader_epoch;

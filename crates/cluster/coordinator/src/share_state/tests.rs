@@ -295,7 +295,7 @@ fn nothing_is_pruned_for_snapshots_that_are_not_committed() {
 fn the_state_of_a_deleted_topic_goes_even_if_the_deletion_was_missed() {
     let mut told = World::new();
     let mut missed = World::new();
-    told.shard.topics_deleted(&[(TOPIC, "t".into())]);
+    told.shard.topics_deleted(&told.view, &[(TOPIC, "t".into())]);
     told.commit();
     assert_eq!(told.kinds(), "S-");
     missed.view = Partitions(0);

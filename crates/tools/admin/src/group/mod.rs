@@ -6,6 +6,7 @@ mod describe;
 mod lag;
 mod reset;
 pub mod share;
+mod standing;
 pub mod streams;
 mod totals;
 
@@ -17,4 +18,5 @@ pub use describe::{
 };
 pub use lag::{Row, find_oldest, rows_now, rows_of};
 pub use reset::{Move, OutOfRange, To, execute, plan};
+pub use standing::Standing;
 pub use totals::{Total, Totals, sum_by_topic, totals};

@@ -1,8 +1,9 @@
 //! `chronik mirror recover`: lets failed partitions follow the source again.
 
 use anyhow::{Result, bail};
+use chronik_admin::group::Standing;
 use chronik_admin::health::{self, Finding};
-use chronik_admin::mirror::{Mirror, Recovery, names};
+use chronik_admin::mirror::{Mirror, Mirrored, Recovery, names};
 use chronik_admin::table::Table;
 use chronik_admin::text::named;
 use chronik_admin::{Client, note};
@@ -44,7 +45,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         _ => (Recovery::Truncate, "are truncated where they differ from the source"),
     };
     if recovery == Recovery::Anew {
-        warn_of_losses(&client, &topics);
+        warn_of_losses(&mut client, &failed);
     }
     if !arguments.yes {
         confirm(&format!(
@@ -66,9 +67,15 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
 }
 
 /// Names what was made from the records that `--anew` deletes.
-fn warn_of_losses(client: &Client, topics: &[String]) {
-    let topics: Vec<&str> = topics.iter().map(String::as_str).collect();
+fn warn_of_losses(client: &mut Client, failed: &[&Mirrored]) {
+    let topics: Vec<&str> = failed.iter().map(|one| &*one.topic.name).collect();
     note!("the groups' offsets in these topics are deleted; only those that the source has come back");
+    for Mirrored { topic, .. } in failed {
+        match Standing::all(client, topic.id, &topic.name) {
+            Ok(groups) => groups.iter().for_each(|one| note!("{} has {one}", topic.name)),
+            Err(error) => note!("warning: {error}"),
+        }
+    }
     for table in Table::concerning(client, &topics) {
         note!(
             "{} gets a new table, made from the source's records; `chronik table list` then also shows the old one",

@@ -1,10 +1,11 @@
 //! `chronik topic undelete`: brings a deleted topic back, and says what does not return.
 
 use anyhow::{Context, Result, bail};
+use chronik_admin::group::Standing;
 use chronik_admin::text::{joined, named, time};
 use chronik_admin::undelete::{self, Deleted, Undelete};
 use chronik_admin::view::{Cell, View};
-use chronik_admin::{Client, Error};
+use chronik_admin::{Client, Error, note};
 use chronik_types::{ErrorCode, TopicId};
 use serde_json::json;
 
@@ -24,6 +25,9 @@ pub struct Arguments {
     /// Go ahead although some partitions may lack records; their offsets are then used again
     #[arg(long)]
     accept_loss: bool,
+    /// Go ahead although some groups cannot go on exactly where they were, such as those that are running
+    #[arg(long)]
+    accept_offset_loss: bool,
     /// Only show what would return
     #[arg(long)]
     dry_run: bool,
@@ -36,7 +40,9 @@ pub(super) fn topic_id(text: &str) -> Result<TopicId, String> {
 pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
     let mut client = connect.client();
     let deleted = find(&mut client, &arguments.name, arguments.id)?;
+    let groups = groups(&mut client, &deleted, arguments)?;
     let (name, mut undelete) = begin(&mut client, &deleted, arguments)?;
+    undelete.groups = groups;
     let finished = if arguments.dry_run { Ok(true) } else { undelete.finish(&mut client) };
     let led = || undelete.partitions.values().map(|(_, led)| led);
     let mut aborted = Vec::new();
@@ -89,6 +95,32 @@ pub(super) fn find(client: &mut Client, name: &str, id: Option<TopicId>) -> Resu
     })
 }
 
+/// Returns where the groups were. A running one would start the topic anew as soon as it is back, so this comes first.
+fn groups(client: &mut Client, deleted: &Deleted, arguments: &Arguments) -> Result<Vec<Standing>> {
+    let (groups, obstacles) = match Standing::all(client, deleted.topic_id, &deleted.name) {
+        Ok(groups) => {
+            let obstacles =
+                groups.iter().filter_map(|one| Some(format!("{one}: {}", one.obstacle.as_ref()?)));
+            let obstacles: Vec<_> = obstacles.collect();
+            (groups, obstacles)
+        }
+        Err(error) => (Vec::new(), vec![error.to_string()]),
+    };
+    if obstacles.is_empty() {
+        return Ok(groups);
+    }
+    let text = format!("not all groups can go on where they were:\n  {}", joined(obstacles, "\n  "));
+    if arguments.accept_offset_loss || arguments.dry_run {
+        note!("warning: {text}");
+        return Ok(groups);
+    }
+    bail!(
+        "{text}\n--accept-offset-loss goes ahead all the same. The topic is kept until {}; `chronik config set \
+         chronik.topic.undelete.ms=1d` gives you more time",
+        time::format(deleted.kept_until)
+    )
+}
+
 fn begin(client: &mut Client, deleted: &Deleted, arguments: &Arguments) -> Result<(String, Undelete)> {
     let mut begin_as = |name: String| {
         Undelete::begin(client, deleted, &name, arguments.accept_loss, arguments.dry_run)
@@ -111,12 +143,17 @@ fn begin(client: &mut Client, deleted: &Deleted, arguments: &Arguments) -> Resul
 fn notes(
     deleted: &Deleted,
     name: &str,
-    Undelete { plan, .. }: &Undelete,
+    Undelete { plan, groups, .. }: &Undelete,
     has_retention: bool,
 ) -> Vec<String> {
     let mut notes = vec![
-        "not returned: its topic id, and the offsets of consumer groups and share groups; `chronik group reset` sets those".to_owned(),
+        "not returned: its topic id; restart its clients, and see `chronik doctor` where it is mirrored"
+            .to_owned(),
     ];
+    notes.extend(groups.iter().map(|one| match &one.obstacle {
+        None => format!("returned: {one}"),
+        Some(obstacle) => format!("not returned as it was: {one}: {obstacle}"),
+    }));
     if !plan.incomplete.is_empty() {
         let partitions: Vec<_> = plan.incomplete.iter().map(|index| format!("{name}-{index}")).collect();
         notes.push(format!(
@@ -126,7 +163,7 @@ fn notes(
     }
     if name != deleted.name {
         notes.push(format!(
-            "ACLs and schema subjects go by name: those of {} do not apply to it",
+            "ACLs and schema subjects go by name: it has its own, and not those of {}",
             deleted.name
         ));
     }

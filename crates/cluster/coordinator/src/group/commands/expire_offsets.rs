@@ -22,6 +22,7 @@ impl<T> GroupShard<T> {
     pub(in crate::group) fn expire_offsets(&mut self, at: &EventContext<'_>) {
         if self.expiring.is_empty() {
             self.expiring = self.group_ids();
+            self.forget_kept_offsets(at.view);
         }
         let mut work = 0;
         while work < TICK_WORK_MAX

@@ -6,10 +6,12 @@ use chronik_types::{ErrorCode, PartitionIndex, TopicId};
 use chronik_types::{Name, SortedSet};
 use chronik_wire::messages::OffsetDeleteRequest;
 
+use crate::View;
 use crate::group::GroupShard;
 use crate::group::kind::{Existing, Subscriptions};
 use crate::group::records::{Change, OffsetKey, OffsetValue};
 use crate::group::shard::{ClassicState, TICK_WORK_MAX};
+use crate::group::state::kept_name;
 
 impl<T> GroupShard<T> {
     pub(in crate::group) fn offset_delete(
@@ -70,21 +72,30 @@ impl<T> GroupShard<T> {
     }
 
     /// Deletes all groups' offsets for deleted topics. Offsets of a newer topic with the same name are kept. If they are
-    /// many, the next ticks delete the rest.
-    pub fn topics_deleted(&mut self, topics: &[(TopicId, Name)]) {
+    /// many, the next ticks delete the rest. Those in a topic that may return are set aside.
+    pub fn topics_deleted(&mut self, view: &dyn View, topics: &[(TopicId, Name)]) {
         if topics.is_empty() {
             return;
         }
         self.forget_share_topics(topics);
         let deletion = TopicDeletion {
             topics: topics.iter().map(|(id, name)| (name.clone(), *id)).collect(),
+            kept: topics.iter().map(|(id, _)| *id).filter(|id| view.may_return(*id)).collect(),
             next_group: Name::default(),
         };
-        let pending = self.pending_offsets().filter(|(key, value)| deletion.takes(&key.topic, value));
+        let pending =
+            self.pending_offsets().filter(|(key, value)| deletion.takes(&key.topic, value).is_some());
         let changes = pending.map(|(key, _)| Change::Offset(key.clone(), None)).collect();
         self.write_many(changes);
         self.topic_deletions.push_back(deletion);
         self.continue_topic_deletions();
+    }
+
+    /// Deletes the offsets that were set aside for topics which are no longer kept.
+    pub(super) fn forget_kept_offsets(&mut self, view: &dyn View) {
+        let ended = self.state().kept.iter().filter(|(_, value)| !view.may_return(value.topic_id));
+        let changes = ended.map(|(key, _)| Change::Offset(key.clone(), None)).collect();
+        self.write_many(changes);
     }
 
     /// Visits about [`TICK_WORK_MAX`] offsets of deleted topics, or other topics of the groups.
@@ -100,9 +111,19 @@ impl<T> GroupShard<T> {
                     next_group = Some(group.clone());
                     break;
                 }
-                for topic in offsets.topics().inspect(|_| work += 1).filter(|topic| deletion.has(topic)) {
-                    let gone = offsets.of_topic(topic).filter(|(_, value)| deletion.takes(topic, value));
-                    changes.extend(gone.map(|(partition, _)| tombstone(group, topic, partition)));
+                for topic in
+                    offsets.topics().inspect(|_| work += 1).filter(|topic| deletion.id_of(topic).is_some())
+                {
+                    for (partition, value) in offsets.of_topic(topic) {
+                        let Some(topic_id) = deletion.takes(topic, value) else { continue };
+                        if deletion.kept.contains(&topic_id) {
+                            let key =
+                                OffsetKey { group: group.clone(), topic: kept_name(topic_id), partition };
+                            let kept = Change::Offset(key, Some(OffsetValue { topic_id, ..value.clone() }));
+                            changes.extend(self.admits(std::slice::from_ref(&kept)).then_some(kept));
+                        }
+                        changes.push(tombstone(group, topic, partition));
+                    }
                 }
             }
             work += changes.len();
@@ -117,18 +138,24 @@ impl<T> GroupShard<T> {
 /// Deleted topics for which the groups from `next_group` on may still have offsets.
 pub(in crate::group) struct TopicDeletion {
     topics: SortedSet<(Name, TopicId)>,
+    /// Those of them that may return.
+    kept: SortedSet<TopicId>,
     next_group: Name,
 }
 
 impl TopicDeletion {
-    fn has(&self, topic: &Name) -> bool {
-        self.topics.range((topic.clone(), TopicId::ZERO)..).next().is_some_and(|(name, _)| name == topic)
+    fn id_of(&self, topic: &Name) -> Option<TopicId> {
+        let first = self.topics.range((topic.clone(), TopicId::ZERO)..).next();
+        first.filter(|(name, _)| name == topic).map(|(_, id)| *id)
     }
 
-    fn takes(&self, topic: &Name, value: &OffsetValue) -> bool {
-        // Offsets written by older brokers have no topic id.
-        self.topics.contains(&(topic.clone(), value.topic_id))
-            || value.topic_id == TopicId::ZERO && self.has(topic)
+    /// Returns the deleted topic that an offset is for.
+    fn takes(&self, topic: &Name, value: &OffsetValue) -> Option<TopicId> {
+        match value.topic_id {
+            // Offsets written by older brokers have no topic id.
+            TopicId::ZERO => self.id_of(topic),
+            id => self.topics.contains(&(topic.clone(), id)).then_some(id),
+        }
     }
 }
 

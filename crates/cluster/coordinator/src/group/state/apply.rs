@@ -2,7 +2,7 @@
 
 use chronik_types::{Name, SortedMap};
 
-use super::GroupState;
+use super::{GroupState, KEPT_PREFIX};
 use crate::group::kind::{ModernKind, with_policy};
 use crate::group::modern::Policy;
 use crate::group::records::{Change, GroupKey, OffsetKey};
@@ -11,6 +11,12 @@ impl GroupState {
     /// Applies one change.
     pub(super) fn apply_change(&mut self, change: &Change) {
         match change {
+            Change::Offset(key, value) if key.topic.starts_with(KEPT_PREFIX) => {
+                match value {
+                    Some(value) => self.kept.insert(key.clone(), value.clone()),
+                    None => self.kept.remove(key),
+                };
+            }
             Change::Offset(key, Some(value)) => {
                 let offsets = entry(&mut self.offsets, &key.group);
                 offsets.set(&key.topic, key.partition, value.clone());
@@ -48,7 +54,7 @@ impl GroupState {
             Change::Offset(key, _) => {
                 let offsets = self.offsets.get(&key.group);
                 let value = offsets.and_then(|offsets| offsets.get(&key.topic, key.partition));
-                Change::Offset(key.clone(), value.cloned())
+                Change::Offset(key.clone(), value.or_else(|| self.kept.get(key)).cloned())
             }
             Change::Group(key, _) => Change::Group(key.clone(), self.classic.get(&key.group).cloned()),
             _ => with_policy!(ModernKind::of(change).expect(HAS_KIND), P => {
@@ -73,6 +79,7 @@ impl GroupState {
                 changes.push(Change::Offset(key, Some(value.clone())));
             }
         }
+        changes.extend(self.kept.iter().map(|(key, value)| Change::Offset(key.clone(), Some(value.clone()))));
         changes
     }
 }

@@ -13,18 +13,29 @@ use chronik_types::{Name, PartitionIndex, SortedMap, TopicId};
 
 use crate::Encoded;
 use crate::group::consumer::ConsumerGroup;
-use crate::group::records::{Change, GroupValue, OffsetKey};
+use crate::group::records::{Change, GroupValue, OffsetKey, OffsetValue};
 use crate::group::share::ShareGroup;
 use crate::group::streams::StreamsGroup;
 use crate::machine::State;
 
 pub use offsets::Offsets;
 
+/// An offset in a deleted topic that is kept is stored under this prefix and the topic's id, since another topic may
+/// take the name.
+const KEPT_PREFIX: &str = "__chronik_deleted.";
+
+/// Returns the name under which the offsets in a kept topic are stored.
+pub(super) fn kept_name(id: TopicId) -> Name {
+    format!("{KEPT_PREFIX}{id}").into()
+}
+
 /// The durable state of a coordinator's shard.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct GroupState {
     /// The committed offsets of each group that has any.
     pub(super) offsets: SortedMap<Name, Offsets>,
+    /// The offsets in deleted topics that are kept. They belong to no group until an undelete gives them back.
+    pub(super) kept: SortedMap<OffsetKey, OffsetValue>,
     /// The generation of each classic group that was written last.
     pub(super) classic: SortedMap<Name, GroupValue>,
     /// The consumer groups.
@@ -44,6 +55,20 @@ impl GroupState {
     /// Every group that has committed offsets.
     pub fn groups_with_offsets(&self) -> impl ExactSizeIterator<Item = (&Name, &Offsets)> {
         self.offsets.iter()
+    }
+
+    /// The offsets in the topic that has or had this id and name, by group and partition.
+    pub fn offsets_in(
+        &self,
+        id: TopicId,
+        name: &str,
+    ) -> impl Iterator<Item = (&Name, PartitionIndex, &OffsetValue)> {
+        let kept = self.kept.iter().map(|(key, value)| (&key.group, key.partition, value));
+        // A coordinator that has missed the deletion still has them under the name.
+        let named = self.offsets.iter().flat_map(move |(group, offsets)| {
+            offsets.of_topic(name).map(move |(partition, value)| (group, partition, value))
+        });
+        kept.chain(named).filter(move |(.., value)| value.topic_id == id)
     }
 
     /// The initialized partitions of every share group.

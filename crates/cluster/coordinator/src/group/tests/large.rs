@@ -91,7 +91,7 @@ fn the_offsets_of_a_deleted_topic_go_in_steps() {
         world.ask(request.into());
     }
     let id = commit("g", -1, "", 1).topics[0].topic_id;
-    world.with(|shard, _| shard.topics_deleted(&[(id, "a".into())]));
+    world.with(|shard, at| shard.topics_deleted(at.view, &[(id, "a".into())]));
     assert_eq!(world.shard.state().groups_with_offsets().len(), 16);
     world.pass(0);
     assert_eq!(world.shard.state().groups_with_offsets().len(), 0);

@@ -36,6 +36,7 @@ pub(super) struct Cluster {
     pub(super) version: i64,
     pub(super) topics: SortedMap<Name, (TopicId, Vec<Vec<Name>>)>,
     pub(super) configs: SortedMap<(String, String), Name>,
+    pub(super) kept: Option<TopicId>,
 }
 
 impl Cluster {
@@ -65,6 +66,9 @@ impl View for Cluster {
     fn topic_by_id(&self, id: TopicId) -> Option<TopicView> {
         let (name, _) = self.topics.iter().find(|(_, (of, _))| *of == id)?;
         View::topic(self, name)
+    }
+    fn may_return(&self, id: TopicId) -> bool {
+        self.kept == Some(id)
     }
     fn racks(&self, topic: TopicId, partition: PartitionIndex) -> Vec<Name> {
         let topic = self.topics.values().find(|(of, _)| *of == topic);

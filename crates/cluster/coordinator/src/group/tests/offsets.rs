@@ -113,9 +113,29 @@ fn offsets_go_with_their_topic_but_not_with_one_that_had_its_name() {
         let mut request = commit("g", -1, "", 43);
         request.body.topics[0].topic_id = committed;
         world.ask(GroupRequest::OffsetCommit(request));
-        world.with(|shard, _| shard.topics_deleted(&[(deleted, "a".into())]));
+        world.with(|shard, at| shard.topics_deleted(at.view, &[(deleted, "a".into())]));
         world.settle();
         assert_eq!(fetched(&mut world, "g").len(), left);
+    }
+}
+
+#[test]
+fn offsets_in_a_kept_topic_are_set_aside_until_it_is_no_longer_kept() {
+    let mut world = World::new(GroupConfig::default());
+    let id = TopicId(Uuid::from_u128(1));
+    world.cluster.kept = Some(id);
+    world.ask(GroupRequest::OffsetCommit(commit("g", -1, "", 43)));
+    world.with(|shard, at| shard.topics_deleted(at.view, &[(id, "a".into())]));
+    world.settle();
+    assert_eq!(fetched(&mut world, "g"), []);
+    // Another topic has taken the name.
+    world.ask(GroupRequest::OffsetCommit(commit("g", -1, "", 1)));
+    for (kept, left) in [(Some(id), &[43][..]), (None, &[])] {
+        world.cluster.kept = kept;
+        world.with(GroupShard::expire_offsets);
+        world.settle();
+        let found = world.shard.state().offsets_in(id, "a").map(|(.., value)| value.offset.0);
+        assert_eq!(found.collect::<Vec<_>>(), left);
     }
 }
 
@@ -220,7 +240,7 @@ fn a_commit_does_not_restore_offsets_that_were_deleted_during_its_transaction() 
     };
     let delete_topic: fn(&mut World) = |world| {
         let id = commit("g", -1, "", 0).topics[0].topic_id;
-        world.with(|shard, _| shard.topics_deleted(&[(id, "a".into())]));
+        world.with(|shard, at| shard.topics_deleted(at.view, &[(id, "a".into())]));
         world.settle();
     };
     for delete in [delete_group, delete_offset, delete_topic] {

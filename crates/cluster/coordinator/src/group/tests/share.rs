@@ -141,7 +141,7 @@ fn a_topic_that_appears_under_a_running_group_is_read_from_its_beginning() {
     let mut world = world();
     ask(&mut world, beat("m", 0, &["a", "b", "later"]));
     let told = world.cluster.topics.remove("a").unwrap().0;
-    world.with(|shard, _| shard.topics_deleted(&[(told, "a".into())]));
+    world.with(|shard, at| shard.topics_deleted(at.view, &[(told, "a".into())]));
     world.settle();
     // The deletion of `b` has not reached the group yet.
     for (at, topic) in ["a", "b", "later"].into_iter().enumerate() {
@@ -240,7 +240,7 @@ fn an_added_partition_starts_at_zero_and_a_deleted_topic_is_forgotten() {
     assert_eq!(ask(&mut world, beat("m", 3, &[])), "epoch 5 [a0 a1 b0 b1], next in 5000");
     world.cluster.topics.remove("b");
     world.cluster.version += 1;
-    world.shard.topics_deleted(&[(id, "b".into())]);
+    world.shard.topics_deleted(&world.cluster, &[(id, "b".into())]);
     world.pass(1_000);
     assert_eq!(ask(&mut world, beat("m", 5, &[])), "epoch 6 [a0 a1], next in 5000");
     assert_eq!(world.shard.state().share["g"].own.partitions.topics().len(), 1);
