@@ -70,6 +70,10 @@ pub struct StateBatch {
 /// `unreadable` or `refused`. Kafka has no such header.
 pub const COPY_OMITTED_HEADER: &str = "__dlq.errors.copy.omitted";
 
+/// The header of a dead letter without a copy, by which a redrive knows its record from another at that offset: the
+/// record's fingerprint, or `none` if the record could not be read. Kafka has no such header.
+pub const FINGERPRINT_HEADER: &str = "__dlq.errors.fingerprint";
+
 /// The header of a dead letter whose key the broker has made up, because the topic is compacted and the letter would
 /// have none. Its value is then never null, but empty. Kafka has no such header.
 pub const GENERATED_KEY_HEADER: &str = "__dlq.errors.key.generated";

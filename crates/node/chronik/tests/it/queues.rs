@@ -202,3 +202,39 @@ fn a_redrive_uses_copies_and_names_what_it_cannot_put_back() {
         run(&node, "group redrive workers --from dlq.jobs --unverified").starts_with("put no dead letters")
     );
 }
+
+#[test]
+fn groups_and_dead_letters_go_on_after_an_undelete_but_not_in_another_topic_of_the_name() {
+    let (_dir, data) = data_dir();
+    let node = node_with_jobs(&data);
+    run(&node, "config set chronik.topic.undelete.ms=1d");
+    run(&node, CREATE_DLQ);
+    run(&node, "group alter workers --set errors.deadletterqueue.topic.name=dlq.jobs");
+    run(&node, "consume jobs --share workers -n 2 --reject");
+    shows(&node, json!({ "start": 2, "dead": 2 }));
+    run(&node, "group reset billing --topic jobs --to-offset 1 --execute");
+    run(&node, "topic delete jobs");
+    let deleted: Value = serde_json::from_str(&run(&node, "topic list --deleted -o json")).unwrap();
+    let undelete = format!("topic undelete jobs --id={}", deleted[0]["id"].as_str().unwrap());
+
+    node.run(&["produce", "jobs"], "x\ny\nz\n");
+    run(&node, "group reset billing --topic jobs --to-latest --execute");
+    run(&node, "group reset workers --topic jobs --to-latest --execute");
+    assert!(fails(&node, "group redrive workers --dry-run").contains("another record at that offset"));
+    run(&node, "topic delete jobs --purge");
+
+    run(&node, "topic create other");
+    let mut command = Command::new(env!("CARGO_BIN_EXE_chronik"));
+    command.args(["consume", "other", "--share", "workers", "--follow", "--bootstrap-server", &node.address]);
+    let mut worker = command.spawn().unwrap();
+    wait_until("the worker has joined", || run(&node, "group describe workers").contains("Stable"));
+    let said = fails(&node, &undelete);
+    kill_process(Pid::from_child(&worker), Signal::TERM).unwrap();
+    worker.wait().unwrap();
+    assert!(said.contains("share group workers at offset 2 in partition 0: it is running"), "{said}");
+
+    assert!(run(&node, &undelete).contains("returned: group billing at offset 1"));
+    assert_eq!(run(&node, "consume jobs --group billing -n 1"), "b\n");
+    assert_eq!(run(&node, "consume jobs --share workers -n 1"), "c\n");
+    assert!(run(&node, "group redrive workers").starts_with("put 2 dead letters"));
+}

@@ -19,6 +19,16 @@ pub fn crc_digest() -> crc_fast::Digest {
     crc_fast::Digest::new(crc_fast::CrcAlgorithm::Crc32Iscsi)
 }
 
+/// Returns four hexadecimal digits that tell a record from nearly all others, wherever it is copied. More would let a
+/// reader confirm a guess at its content.
+pub fn fingerprint(timestamp: chronik_types::Millis, key: Option<&[u8]>, value: Option<&[u8]>) -> String {
+    let mut digest = crc_digest();
+    for part in [Some(&timestamp.0.to_be_bytes()[..]), key, value] {
+        digest.update(part.unwrap_or_default());
+    }
+    format!("{:04x}", digest.finalize() as u16)
+}
+
 /// CRC-32C of `a ++ b`.
 pub(super) fn crc32c_of_both(a: &[u8], b: &[u8]) -> u32 {
     let mut digest = crc_digest();

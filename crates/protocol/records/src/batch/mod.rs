@@ -34,7 +34,7 @@ pub use attributes::{Attributes, Codec, TimestampType};
 pub use builder::{BatchBuilder, NewRecord};
 pub use compression::{Compression, decompress, decompress_body, decompressed_bound};
 pub use control::{ControlType, EndTxnMarker};
-pub use crc::{crc_digest, single_bit};
+pub use crc::{crc_digest, fingerprint, single_bit};
 pub use entry::{Entries, Entry};
 pub use error::{BatchError, RecordError};
 pub use header::ATTRIBUTES_AT;

@@ -7,9 +7,9 @@
 //! [`Author`], and writes only to topics that the group reads.
 
 use anyhow::{Context, Result};
-use chronik_records::batch::{Codec, Compression, NewRecord};
-use chronik_types::share::GENERATED_KEY_HEADER;
-use chronik_types::{ErrorCode, SortedMap, SortedSet};
+use chronik_records::batch::{Codec, Compression, NewRecord, Record, fingerprint};
+use chronik_types::share::{FINGERPRINT_HEADER, GENERATED_KEY_HEADER};
+use chronik_types::{ErrorCode, Millis, SortedMap, SortedSet};
 
 use super::letters::{Author, Letters, Origin};
 use super::source::{Owned, Source, look_up};
@@ -56,8 +56,8 @@ pub struct Redrive {
     letters: Letters,
     /// The partitions that the group reads.
     partitions: Starts,
-    /// A letter can be written twice when the leader changes.
-    seen: SortedSet<Origin>,
+    /// A letter can be written twice when the leader changes. One for another record at its offset has another content.
+    seen: SortedSet<(Origin, String)>,
     /// `None` for a topic that no longer exists.
     topics: SortedMap<String, Option<Topic>>,
     writers: SortedMap<String, Writer>,
@@ -110,7 +110,7 @@ impl Redrive {
                     origin,
                     None,
                 )));
-            } else if has_room && self.seen.insert(origin.clone()) {
+            } else if has_room && self.seen.insert((origin.clone(), content(record))) {
                 let letter = Owned::kept_for(visitor.as_deref(), record);
                 kept = letter.map(|letter| letters.push((record.offset.0, origin, Some(letter))));
             }
@@ -119,14 +119,15 @@ impl Redrive {
         kept?;
         let Some(position) = position else { return Ok(None) };
         let taken = letters.iter().filter(|(.., letter)| letter.is_some());
-        let mut sources = self.look_up(taken.map(|(_, origin, _)| origin))?;
+        let sources = self.look_up(taken.map(|(_, origin, _)| origin))?;
         let mut handled = Vec::new();
         let mut records = Vec::new();
         for (offset, origin, letter) in letters {
-            let (outcome, record) = match (letter, sources.get_mut(&(origin.topic.clone(), origin.partition)))
-            {
+            let (outcome, record) = match (letter, sources.get(&(origin.topic.clone(), origin.partition))) {
                 (None, _) => (Outcome::Skipped(UNVERIFIED), None),
-                (Some(letter), Some(found)) => choose(letter, self.author, found.remove(&origin.offset)),
+                (Some(letter), Some(found)) => {
+                    choose(letter, self.author, found.get(&origin.offset).cloned())
+                }
                 (_, None) => {
                     (Outcome::Skipped("the group does not read that partition, or it was deleted"), None)
                 }
@@ -197,6 +198,12 @@ impl Redrive {
     }
 }
 
+/// Sums up what a letter has of its record.
+fn content(letter: &Record<'_>) -> String {
+    let print = letter.headers.iter().find(|header| header.key == FINGERPRINT_HEADER.as_bytes());
+    fingerprint(Millis(0), letter.key, print.map_or(letter.value, |header| header.value))
+}
+
 impl Writer {
     fn open(client: &mut Client, topic: &str) -> Result<Writer, Error> {
         let limit = client.setting(Owner::Topic(topic.to_owned()), "max.message.bytes").ok().flatten();
@@ -238,17 +245,23 @@ fn choose(mut letter: Owned, author: Author, source: Option<Source>) -> (Outcome
         letter.value.take_if(|value| value.is_empty());
     }
     let has_copy = letter.key.is_some() || letter.value.is_some();
-    // A topic that was deleted and created again has another record at the offset.
+    // The offset has another record after an unclean election, or in a topic that was created again. A topic's id would
+    // not show the first, and changes with an undelete, which keeps the records.
+    let print = letter.headers.iter().find(|(name, _)| name == FINGERPRINT_HEADER.as_bytes());
     let is_same = |record: &Owned| {
         if has_copy {
             (&record.key, &record.value) == (&letter.key, &letter.value)
+        } else if let Some((_, print)) = print {
+            let own = fingerprint(record.timestamp, record.key.as_deref(), record.value.as_deref());
+            print.as_deref() == Some(own.as_bytes())
         } else {
+            // Kafka's letters, and those of 1.0.0, say no more.
             record.timestamp.0 <= letter.timestamp.0.saturating_add(AHEAD_MS)
         }
     };
     match source {
         Some(Source::Record(record)) if is_same(&record) => (Outcome::FromSource, Some(record)),
-        Some(Source::Record(_)) if author == Author::Unverified => {
+        Some(Source::Record(_)) if author == Author::Unverified || !has_copy => {
             (Outcome::Skipped("the topic has another record at that offset"), None)
         }
         Some(Source::Aborted) => (Outcome::Skipped("its transaction was aborted"), None),
@@ -260,8 +273,6 @@ fn choose(mut letter: Owned, author: Author, source: Option<Source>) -> (Outcome
 
 #[cfg(test)]
 mod tests {
-    use chronik_types::Millis;
-
     use super::*;
 
     fn record(value: Option<&str>, timestamp: i64, header: &str) -> Owned {
@@ -286,6 +297,16 @@ mod tests {
                 choose(bare.clone(), Author::Broker, source.map(Source::Record)),
                 (Outcome::Skipped(_), None)
             ));
+        }
+    }
+
+    #[test]
+    fn a_fingerprint_tells_records_of_the_same_time_apart() {
+        let mut letter = record(None, 10, FINGERPRINT_HEADER);
+        letter.headers[0].1 = Some(fingerprint(Millis(5), None, Some(b"a")).into());
+        for (value, is_put_back) in [("a", true), ("b", false)] {
+            let source = Source::Record(record(Some(value), 5, "trace"));
+            assert_eq!(choose(letter.clone(), Author::Broker, Some(source)).1.is_some(), is_put_back);
         }
     }
 

@@ -21,7 +21,7 @@ pub(super) struct Owned {
 }
 
 /// What a partition holds at an offset.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) enum Source {
     Record(Owned),
     /// A record of an aborted transaction.

@@ -12,11 +12,11 @@ mod tests;
 use bytes::Bytes;
 use chronik_log::AbortedTxn;
 use chronik_records::batch::{
-    Batch, BatchBuilder, BatchError, Codec, Compression, Entries, Entry, Header, NewRecord, Records,
-    decompress,
+    Batch, BatchBuilder, BatchError, Codec, Compression, Entries, Entry, Header, NewRecord, Record, Records,
+    decompress, fingerprint,
 };
 use chronik_replica::share::{Cause, DeadRange};
-use chronik_types::share::{COPY_OMITTED_HEADER, GENERATED_KEY_HEADER};
+use chronik_types::share::{COPY_OMITTED_HEADER, FINGERPRINT_HEADER, GENERATED_KEY_HEADER};
 use chronik_types::{Millis, Name, Offset, ProducerEpoch, ProducerId, TopicPartition};
 
 use super::obstacle::Obstacle;
@@ -75,6 +75,8 @@ pub(super) struct LetterBatch {
 /// What a letter has of its record.
 #[derive(Clone, Copy, Default)]
 struct Content<'a> {
+    /// `None` if it is gone, or cannot be read.
+    record: Option<&'a Record<'a>>,
     key: Option<&'a [u8]>,
     value: Option<&'a [u8]>,
     /// Why there is no copy, although the group asks for one.
@@ -82,8 +84,8 @@ struct Content<'a> {
 }
 
 impl Content<'_> {
-    fn omitted(reason: &'static str) -> Content<'static> {
-        Content { omitted: Some(reason), ..Content::default() }
+    fn omitted(self, reason: &'static str) -> Self {
+        Content { key: None, value: None, omitted: Some(reason), ..self }
     }
 
     fn is_copy(&self) -> bool {
@@ -174,13 +176,9 @@ impl Maker<'_> {
             let Ok(record) = record else { return self.add_unreadable(entry, from) };
             let Some(&range) = self.range_from(record.offset) else { break };
             if range.first <= record.offset {
-                let copy = Content { key: record.key, value: record.value, omitted: None };
-                self.add(
-                    record.offset,
-                    &range,
-                    if self.form.copies { copy } else { Content::default() },
-                    codec,
-                )?;
+                let bare = Content { record: Some(&record), ..Content::default() };
+                let copy = Content { key: record.key, value: record.value, ..bare };
+                self.add(record.offset, &range, if self.form.copies { copy } else { bare }, codec)?;
             }
         }
         Ok(())
@@ -189,7 +187,7 @@ impl Maker<'_> {
     /// Adds letters for the rest of a batch that has a valid checksum and cannot be unpacked, which will not change.
     fn add_unreadable(&mut self, entry: Entry<'_>, from: Offset) -> Result<(), Stop> {
         let first = from.max(self.next).max(entry.describe().view().base_offset());
-        let content = if self.form.copies { Content::omitted("unreadable") } else { Content::default() };
+        let content = Content { omitted: self.form.copies.then_some("unreadable"), ..Content::default() };
         for range in self.ranges {
             for offset in first.max(range.first).0..entry.next_offset().min(range.last.next()).0 {
                 self.add(Offset(offset), range, content, Codec::None)?;
@@ -230,7 +228,7 @@ impl Maker<'_> {
             return Err(Stop(offset, None));
         }
         if self.open.is_empty() {
-            self.fallback = content.is_copy().then(|| letter.alone(Content::omitted("refused"), Codec::None));
+            self.fallback = content.is_copy().then(|| letter.alone(content.omitted("refused"), Codec::None));
         }
         letter.with_record(content, |record| self.open.push(record));
         let bytes = self.open.size_uncompressed();
@@ -244,7 +242,7 @@ impl Maker<'_> {
             // The group's members can read the codec of the source, and every client can read gzip.
             let compressed = letter.alone(content, if codec == Codec::None { Codec::Gzip } else { codec });
             if compressed.len() > form.batch_bytes_max {
-                self.add(offset, range, Content::omitted("too_large"), codec)?;
+                self.add(offset, range, content.omitted("too_large"), codec)?;
             } else {
                 let fallback = self.fallback.take();
                 self.batches.push(LetterBatch {
@@ -315,6 +313,12 @@ impl Letter<'_> {
         headers.extend(content.omitted.map(|reason| (COPY_OMITTED_HEADER, reason)));
         let generated = (form.needs_key && content.key.is_none()).then(|| format!("{}@{at}", form.source));
         headers.extend(generated.as_ref().map(|_| (GENERATED_KEY_HEADER, "true")));
+        let print = (!content.is_copy()).then(|| {
+            content
+                .record
+                .map_or_else(|| "none".to_owned(), |one| fingerprint(one.timestamp, one.key, one.value))
+        });
+        headers.extend(print.as_deref().map(|print| (FINGERPRINT_HEADER, print)));
         let headers: Vec<_> =
             headers.iter().map(|(name, text)| (name.as_bytes(), Some(text.as_bytes()))).collect();
         let key = content.key.or(generated.as_deref().map(str::as_bytes));

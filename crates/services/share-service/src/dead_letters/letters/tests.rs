@@ -67,13 +67,14 @@ fn text(bytes: Option<&[u8]>) -> &str {
     bytes.map_or("-", |bytes| str::from_utf8(bytes).unwrap())
 }
 
-/// Returns `offset=value` for each letter, and the value of each header that is not one of Kafka's six.
+/// Returns `offset=value` for each letter, and the value of each header but Kafka's six and the fingerprint.
 fn summary(letters: &Letters) -> Vec<String> {
     let mut summary = Vec::new();
     for batch in letters.batches.iter().map(|batch| Batch::parse(&batch.bytes).unwrap()) {
         let body = decompress(batch, DECOMPRESSED_BYTES_MAX).unwrap();
         for record in Records::new(batch.header(), &body).map(Result::unwrap) {
-            let values: Vec<_> = record.headers.iter().map(|header| text(header.value)).collect();
+            let headers = record.headers.iter().filter(|header| header.key != FINGERPRINT_HEADER.as_bytes());
+            let values: Vec<_> = headers.map(|header| text(header.value)).collect();
             let own = values[6..].iter().flat_map(|value| [" ", value]).collect::<String>();
             summary.push(format!("{}={}{own}", values[2], text(record.value)));
         }
@@ -100,7 +101,10 @@ fn a_letter_has_kafkas_headers_and_a_copy_only_on_request() {
             record.headers.iter().map(|header| format!("{}={}", text(Some(header.key)), text(header.value)));
         let message = format!("message={}", expected[2]);
         let all = ["topic=orders", "partition=3", "offset=11", "group=g", "delivery.count=2", &message];
-        assert_eq!(headers.collect::<Vec<_>>(), all.map(|header| format!("__dlq.errors.{header}")));
+        let mut all = Vec::from(all.map(|header| format!("__dlq.errors.{header}")));
+        let print = fingerprint(Millis(1), Some(b"key"), Some(b"kept"));
+        all.extend((!copies).then(|| format!("{FINGERPRINT_HEADER}={print}")));
+        assert_eq!(headers.collect::<Vec<_>>(), all);
     }
 }
 
