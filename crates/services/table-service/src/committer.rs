@@ -91,7 +91,7 @@ impl Task for Handle {
 /// Creates or loads the table and commits to it. Returns when a drop is requested, and when it is complete.
 async fn lead(tables: &Arc<Tables>, handle: &Arc<Handle>, tasks: &Arc<Tasks>) -> Result<(), Failure> {
     tables.await_log_end(handle.leadership).await?;
-    let entry = match tables.catalog.entry(handle.topic_id) {
+    let mut entry = match tables.catalog.entry(handle.topic_id) {
         Some(entry) if entry.is_dropping || handle.is_drop_requested(&entry) => {
             return tables.remove(handle, &entry).await;
         }
@@ -105,8 +105,9 @@ async fn lead(tables: &Arc<Tables>, handle: &Arc<Handle>, tasks: &Arc<Tasks>) ->
             tables.create_entry(handle, until(|| handle.woken.next(), wanted).await).await?
         }
     };
+    let is_adopted = Box::pin(tables.adopt_newer(&mut entry)).await?;
     let named = entry.clone();
-    let work = async { Committer::load(tables, handle, tasks, entry).await?.run().await };
+    let work = async { Committer::load(tables, handle, tasks, entry, is_adopted).await?.run().await };
     match unless(work, until(|| handle.woken.next(), || handle.is_drop_requested(&named).then_some(()))).await
     {
         Some(Err(failure)) => Err(failure),
@@ -139,6 +140,7 @@ impl<'a> Committer<'a> {
         handle: &'a Arc<Handle>,
         tasks: &'a Arc<Tasks>,
         mut entry: Entry,
+        is_adopted: bool,
     ) -> Result<Committer<'a>, Failure> {
         let table = tables.open(&mut entry).await?;
         entry.is_rebuilding = false;
@@ -157,6 +159,11 @@ impl<'a> Committer<'a> {
             answer: None,
             round: None,
         };
+        let table = Arc::clone(&committer.table);
+        if is_adopted && let Some(progress) = tables.without_reused_epochs(handle.topic_id, &table) {
+            let updates = vec![table.next_version(), Update::Properties(progress.properties())];
+            committer.publish(updates, table.manifests.clone()).await?;
+        }
         committer.store_entry().await?;
         handle.set_table(Some(&committer.table));
         Ok(committer)

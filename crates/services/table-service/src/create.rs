@@ -25,7 +25,9 @@ use crate::status::Handle;
 use crate::{CatalogError, Entry, Failure, Tables, table_name};
 
 /// The property by which a table is recognized in an outside catalog.
-const ID: &str = "chronik.table-id";
+pub(crate) const ID: &str = "chronik.table-id";
+/// The property with the id of the cluster that has created a table.
+pub(crate) const CLUSTER_ID: &str = "chronik.cluster-id";
 
 fn is_own(metadata: &Metadata, entry: &Entry) -> bool {
     metadata.properties.get(ID) == Some(&entry.id)
@@ -72,6 +74,7 @@ impl Tables {
         let mode = TableMode::named(&entry.mode).ok_or_else(|| Failure::UnknownMode(entry.mode.clone()))?;
         let properties = Properties::from([
             (ID.to_owned(), entry.id.clone()),
+            (CLUSTER_ID.to_owned(), self.cluster.cluster_id.to_string()),
             ("chronik.topic".to_owned(), entry.topic.clone()),
             ("write.parquet.compression-codec".to_owned(), "zstd".to_owned()),
         ]);

@@ -5,6 +5,7 @@
 //! - The leader of a table's partition of that topic is its [`committer`]. It has [`ingest`] read the topic into new
 //!   files, [`upsert`] delete the rows that those replace, and [`jobs`] merge, sweep and verify.
 //! - [`calls`] queues the [`requests`] of clients: to [`verify`] or [`rebuild`] a table, or to [`erase`] rows.
+//! - [`adopt`] finds the commits that `__tables` has lost.
 //! - [`days`] charges producers for the files that their timestamps cause.
 //! - [`files`] reads the object store, and [`output`] writes to it.
 //! - [`holds`] makes retention and compaction wait. [`status`] has what a committer tells others.
@@ -12,6 +13,7 @@
 //! A broker without an object store has none of this. Without a table, the only work is to look at the topics that
 //! change.
 
+mod adopt;
 mod calls;
 mod catalog;
 mod committer;
@@ -109,6 +111,8 @@ pub struct Tables {
     cached_bytes: Arc<AtomicU64>,
     spills: Arc<upsert::spill::Spills>,
     accounts: Mutex<days::Accounts>,
+    /// When this broker has started.
+    started: chronik_types::Millis,
 }
 
 impl Service for Tables {
@@ -181,6 +185,7 @@ impl Tables {
             cached_bytes: Arc::default(),
             spills: upsert::spill::Spills::new(Arc::clone(&coordinators.replicas.dirs)),
             accounts: Mutex::default(),
+            started: cluster.env.now(),
         }))
     }
 

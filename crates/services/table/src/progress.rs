@@ -80,6 +80,16 @@ impl Position {
         }
     }
 
+    /// Returns the position as if all its batches had epochs below `epoch`.
+    #[must_use]
+    pub fn before(self, epoch: LeaderEpoch) -> Position {
+        let mut position = Position::at(self.next);
+        for (own, start) in self.epochs.into_iter().rev() {
+            position.note(own.min(LeaderEpoch(epoch.0 - 1)), start);
+        }
+        position
+    }
+
     /// Returns the position after a leader has answered that the last epoch which it may share is `epoch`, and ends at
     /// `end`. As for a follower (KIP-279), the next fetch may find that the logs differ even earlier.
     pub fn diverged(mut self, epoch: LeaderEpoch, end: Offset) -> Position {

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, unreachable_pub, reason = "tests and their support modules")]
 
 mod apply;
+mod backup;
 mod balance;
 mod cluster;
 mod commands;

@@ -1,0 +1,115 @@
+//! Takes up a table where the store has it, if that is further than `__tables` says, as after a restore from a backup.
+//!
+//! A commit's metadata is written after its other files, and has its next offsets. So it is a valid state of the table
+//! whether its commit was recorded or not, as long as those files exist.
+
+use chronik_config::TableMode;
+use chronik_runtime::store::{Object, StoreError};
+use chronik_table::names;
+use chronik_table::progress::Progress;
+use chronik_table::table::Table;
+use chronik_types::{SortedSet, TopicId};
+
+use crate::create::{CLUSTER_ID, ID};
+use crate::{Entry, Failure, Tables};
+
+impl Tables {
+    /// Points `entry` at the newest whole state of its table. Returns whether that has changed it. The table must not
+    /// be committed to if this fails: the newer files would then be swept.
+    pub(crate) async fn adopt_newer(&self, entry: &mut Entry) -> Result<bool, Failure> {
+        if entry.outside.is_some() {
+            return Ok(false);
+        }
+        let own = self.files.key(&entry.location)?.to_owned();
+        let topic_folder = own.trim_end_matches(names::file_name(&own));
+        let objects = self.files.store.list(topic_folder).await?;
+        let present: SortedSet<&str> = objects.iter().map(|object| &*object.key).collect();
+        let mut newer: Vec<_> = objects.iter().filter(|object| names::is_metadata(&object.key)).collect();
+        // Without any, the table may have been created since the backup, or dropped and created again.
+        let has_own = newer.iter().any(|object| folder_of(object) == own);
+        let known = entry.metadata.as_deref().filter(|_| has_own).and_then(names::version).unwrap_or(0);
+        newer.retain(|object| {
+            names::version(&object.key) > Some(known) && (!has_own || folder_of(object) == own)
+        });
+        newer.sort_by_key(|object| (names::version(&object.key), object.modified));
+        while let Some(object) = newer.pop() {
+            let folder = folder_of(object);
+            // A deposed committer may have left files in the folder of a dropped table, but no secret.
+            let keys = format!("{folder}/keys/");
+            let Some(secret) = present.iter().find(|key| key.starts_with(&keys)) else { continue };
+            let [location, url] = [folder, &object.key].map(|key| self.files.url(key, false));
+            let table = match self.load_any(&location, &url).await {
+                Err(Failure::Store(StoreError::NotFound(_))) => continue,
+                table => table?,
+            };
+            let properties = &table.metadata.properties;
+            // A mirror's topic has its source's id, and the two may share a bucket.
+            if !has_own && properties.get(CLUSTER_ID).is_none_or(|id| **id != *self.cluster.cluster_id) {
+                newer.retain(|other| folder_of(other) != folder);
+                continue;
+            }
+            let is_whole = table
+                .entries()
+                .all(|one| self.files.key(&one.file.path).is_ok_and(|key| present.contains(key)));
+            if !is_whole || table.version() == known + 1 && ends_with_merge(&table) {
+                continue;
+            }
+            tracing::info!(
+                topic = entry.topic,
+                url,
+                "the table goes on from a newer state in the object store"
+            );
+            if !has_own {
+                entry.id = properties.get(ID).cloned().unwrap_or_default();
+                entry.location = location;
+                table.mode.name().clone_into(&mut entry.mode);
+            }
+            if !has_own || entry.secret.is_none() {
+                entry.secret = Some(self.files.url(secret, false));
+            }
+            entry.metadata = Some(url);
+            return Ok(true);
+        }
+        Ok(false)
+    }
+
+    /// Loads a table of either mode, which its partitioning tells.
+    async fn load_any(&self, location: &str, url: &str) -> Result<Table, Failure> {
+        let metadata = self.files.metadata(url).await?;
+        let is_upsert = Table::new(metadata.clone(), TableMode::Upsert).is_ok();
+        self.files
+            .load(location, metadata, if is_upsert { TableMode::Upsert } else { TableMode::Append })
+            .await
+    }
+
+    /// Returns the progress of an adopted table, if a node that was simply started on its backup uses the leader epochs
+    /// in it a second time. With earlier epochs, the leader shows where the records that it has lost begin.
+    pub(crate) fn without_reused_epochs(&self, topic_id: TopicId, table: &Table) -> Option<Progress> {
+        let image = self.cluster.image();
+        // Several nodes are restored by a recovery of the quorum, which raises the epochs.
+        if image.state.brokers().len() > 1 || table.metadata.last_updated_ms >= self.started.0 {
+            return None;
+        }
+        let before = Progress::of(&table.metadata.properties)?;
+        let mut progress = before.clone();
+        for (position, partition) in
+            progress.positions.iter_mut().zip(image.state.topic(topic_id)?.partitions.values())
+        {
+            *position = position.before(partition.leader_epoch);
+        }
+        (progress != before).then_some(progress)
+    }
+}
+
+/// Returns the key of the folder of the table that has this file of metadata.
+fn folder_of(object: &Object) -> &str {
+    object.key.rsplit_once("/metadata/").map_or("", |(folder, _)| folder)
+}
+
+/// A merge adds no row. Its files have an earlier version, so a deposed committer may sweep them if it has failed.
+fn ends_with_merge(table: &Table) -> bool {
+    table.metadata.current().is_some_and(|snapshot| {
+        names::version(&snapshot.manifest_list) == Some(table.version())
+            && snapshot.summary.get("operation").is_some_and(|operation| operation == "replace")
+    })
+}
