@@ -146,6 +146,8 @@ def test_verify_names_each_thing_that_is_held_back(servers, release):
     write(source, "orders")
     write(target, "orders", 5)
     await_verdicts(mirror, expected := expected | {"records:orders/0": "missing"})
+    run(target, "topic trim orders --before end --execute")
+    assert verify(mirror) == expected
     sites.create_topic(source, "_schemas", 1, {"cleanup.policy": "compact"})
     await_verdicts(mirror, expected := expected | {"topic:_schemas": "missing", "schema:_schemas": "missing"})
     client.coordinator_of(source.bootstrap, "app")

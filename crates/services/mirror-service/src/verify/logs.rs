@@ -3,19 +3,20 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use chronik_calls::mirror::{Comparison, Impact, SharedRange, Verdict};
+use chronik_calls::mirror::{Comparison, Impact, SharedRange, SourceTopic, Verdict};
 use chronik_client::Error as ClientError;
 use chronik_client::fetch::{Fetched, Read};
 use chronik_client::offsets::{EARLIEST, LATEST, Lookup};
 use chronik_client::topic_client::{Retry, TopicClient};
 use chronik_config::MirrorState;
 use chronik_records::batch::Entry;
-use chronik_types::{ErrorCode, Name, Offset, SortedMap, TopicPartition};
+use chronik_types::{ErrorCode, Name, Offset, SortedMap, SortedSet, TopicPartition};
 use futures_util::future::join_all;
 
 use super::Verifier;
 use crate::error::Error;
 use crate::source::{by_name, explain};
+use crate::survey::survey;
 
 /// How long a partition may be without a leader, and how long a copy may take to reach an end of the source.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -97,12 +98,20 @@ impl Verifier<'_> {
         };
         // After the starts here, which follow them.
         let starts = look_up(&mirror.source.client, &partitions, EARLIEST).await;
+        // Only the fence of a cut-over shows that a source has got nothing since.
+        let is_moved =
+            |name: &&Name| self.view.config.fences && self.view.topics[*name].state == MirrorState::Moved;
+        let moved: Vec<_> = topics.iter().filter(is_moved).cloned().collect();
+        let surveyed =
+            if moved.is_empty() { None } else { survey(&mirror.source, Some(&moved), |_| true).await.ok() };
+        let fenced = surveyed.into_iter().flat_map(|found| found.topics).filter(SourceTopic::is_fenced);
+        let fenced: SortedSet<_> = fenced.map(|topic| topic.name).collect();
         let sources = starts.into_iter().zip(ends).map(|(start, end)| Ok(start?..end?));
         let all: Vec<(_, Result<_, ClientError>)> = partitions.into_iter().zip(sources).collect();
         for some in all.chunks(PROBED_MAX) {
             let compared: Vec<_> = some
                 .iter()
-                .map(|(at, there)| self.compare_log(at, there, copied.get(at), is_cutover))
+                .map(|(at, there)| self.compare_log(at, there, copied.get(at), &fenced, is_cutover))
                 .collect();
             for found in join_all(compared).await {
                 self.found.merge(found);
@@ -116,13 +125,14 @@ impl Verifier<'_> {
         at: &TopicPartition,
         there: &Result<Range<Offset>, ClientError>,
         here: Option<&Copied>,
+        fenced: &SortedSet<String>,
         is_cutover: bool,
     ) -> Comparison {
         let mut found = Comparison::default();
         let text = match (there, here) {
             (Ok(there), Some(here)) => {
                 found.compared += 1;
-                self.compare_start(at, there, here, &mut found).await;
+                self.compare_start(at, there, here, fenced, &mut found).await;
                 if !is_cutover {
                     self.compare_end(at, there, here, &mut found).await;
                 }
@@ -140,6 +150,7 @@ impl Verifier<'_> {
         at: &TopicPartition,
         there: &Range<Offset>,
         here: &Copied,
+        fenced: &SortedSet<String>,
         found: &mut Comparison,
     ) {
         let lacking = there.start..here.offsets.start.min(there.end);
@@ -159,7 +170,8 @@ impl Verifier<'_> {
             (Impact::Shutdown, "the copy has its own retention")
         } else if of.state.is_read_only() {
             (Impact::Cutover, "`chronik mirror recover --anew` copies it again if --topic names it")
-        } else if of.state == MirrorState::Stopped && here.offsets.is_empty() {
+        } else if here.offsets.is_empty() && !fenced.contains(&*at.topic) {
+            // The log no longer shows where the copy has ended.
             (Impact::Shutdown, "nothing is left of the copy, so nothing shows that it had them")
         } else {
             (Impact::Nothing, "the topic takes writes here, and has deleted them")

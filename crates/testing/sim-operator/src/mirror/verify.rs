@@ -28,6 +28,10 @@ impl Operator {
                 "table" => true,
                 "records" => match text(&item["text"]).strip_prefix("first at offset ").map(str::parse) {
                     Some(Ok(offset)) => self.was_compacted_at(copy, name, part.parse()?, offset)?,
+                    // Without a fence, only the copy's own records could show that the source has got no more.
+                    _ if mirror.is_blind && text(&item["text"]).contains("nothing is left of the copy") => {
+                        true
+                    }
                     // A key may have been deleted at the copy since.
                     _ => item["verdict"] == "not checked" && text(&item["text"]).contains("tombstones"),
                 },
