@@ -18,6 +18,7 @@ mod offsets;
 mod queues;
 mod recover;
 mod samples;
+mod schedules;
 mod security;
 // Needs `/proc` and GNU's `env`.
 #[cfg(target_os = "linux")]

@@ -28,7 +28,7 @@ pub use deferred::deferred;
 pub use finding::{Finding, Severity};
 pub use mirrors::{colliding_producers, mirror, try_source};
 pub use network::network;
-pub use schedules::schedule;
+pub use schedules::{all_schedule_ids, schedule, schedule_ids};
 pub use tables::{has_tables, table, tables};
 pub use tier::try_stores;
 pub use way_back::way_back;

@@ -29,6 +29,27 @@ pub(super) fn check(client: &mut Client, facts: &Facts, brokers: &[NodeId]) -> V
     findings
 }
 
+/// Runs [`schedule_ids`] for all schedules. It reads records, so it is no part of [`super::judge`], which pages poll.
+pub fn all_schedule_ids(client: &mut Client, facts: &Facts) -> Vec<Finding> {
+    let all = Schedule::among(client, &facts.topics, &super::answering(facts));
+    all.iter().filter_map(|one| schedule_ids(client, one)).collect()
+}
+
+/// Warns of an id that producers have sent under different keys. A user who may not read the schedule learns nothing.
+pub fn schedule_ids(client: &mut Client, schedule: &Schedule) -> Option<Finding> {
+    let id = schedule.split_id(client).ok()??;
+    let name = schedule.name();
+    let text = format!(
+        "{name}: the deliver-id {id:.100?} was sent with different keys, so a replaced or cancelled record is \
+         still delivered"
+    );
+    let remedy = format!(
+        "give all records with one id the same key; `chronik schedule describe {name} --id ID` shows those \
+         that are pending"
+    );
+    Some(Finding::warning(ABOUT, text, remedy))
+}
+
 /// Returns what is wrong with a schedule, or worth a warning.
 pub fn schedule(schedule: &Schedule) -> Vec<Finding> {
     let name = schedule.name();

@@ -8,9 +8,17 @@ use chronik_calls::headers::{self, Position, Request};
 use chronik_calls::schedule::{NEVER, Pending, Select};
 use chronik_records::batch::NewRecord;
 
+use chronik_types::SortedMap;
+
 use super::Schedule;
-use crate::records::{self, SENDING, Sender, fetch_one};
+use crate::committed::Offsets;
+use crate::records::{self, From, SENDING, Sender, Span, fetch_one, positions};
 use crate::{Client, Error, Isolation, platform};
+
+/// How much of the end of each partition is searched for ids, and for how many the pending records are asked too.
+const RECENT_OFFSETS: i64 = 1000;
+const RECENT_BYTES: i32 = 1 << 20;
+const LOOKUPS_MAX: usize = 100;
 
 /// A pending record, with its partition.
 pub struct Scheduled {
@@ -73,6 +81,52 @@ impl Schedule {
         id: &str,
     ) -> Result<Vec<Scheduled>, Error> {
         self.select(client, partition, &Select::Id(id.to_owned()), 1)
+    }
+
+    /// Returns a `deliver-id` that was sent to two partitions, so that the later record has replaced or cancelled
+    /// nothing. Only recent records are looked at: no leader knows the ids of another.
+    ///
+    /// # Errors
+    /// As for [`Schedule::next`].
+    pub fn split_id(&self, client: &mut Client) -> Result<Option<String>> {
+        let all: Vec<_> = self.topic.partitions.iter().map(|one| one.index).collect();
+        if all.len() < 2 || self.unreported() > 0 {
+            return Ok(None);
+        }
+        let span = Span { from: From::BeforeEnd(RECENT_OFFSETS), until: None, committed: &Offsets::new() };
+        let since = platform::now().0 - 24 * 3_600_000;
+        let mut recent = Vec::new();
+        for mut position in positions(client, &self.topic, &all, &span, Isolation::ReadCommitted)? {
+            let partition = position.partition;
+            if position.next >= position.end {
+                continue;
+            }
+            let fetched = fetch_one(client, &self.topic, position, Isolation::ReadCommitted, RECENT_BYTES)?;
+            fetched.read(&mut position, |_, record| {
+                let own = record.headers.iter().map(|header| (header.key, header.value));
+                if let Ok(Request::Deliver { id: Some(id), .. } | Request::CancelId(id)) =
+                    headers::read(own, record.timestamp)
+                {
+                    recent.push((record.timestamp.0, String::from_utf8_lossy(id).into_owned(), partition));
+                }
+                Ok(true)
+            })?;
+        }
+        recent.retain(|(time, ..)| *time >= since);
+        recent.sort_unstable();
+        let mut seen = SortedMap::new();
+        for (_, id, partition) in &recent {
+            if *seen.entry(id).or_insert(partition) != partition {
+                return Ok(Some(id.clone()));
+            }
+        }
+        // The record that was meant may be much older.
+        for (_, id, partition) in recent.iter().rev().take(LOOKUPS_MAX / all.len()) {
+            if self.with_id(client, None, id)?.iter().any(|one| one.partition != *partition) {
+                return Ok(Some(id.clone()));
+            }
+        }
+        Ok(None)
     }
 
     /// Returns the pending record at an offset. The leader finds it by its time: `due_ms`, or else the one in the log.

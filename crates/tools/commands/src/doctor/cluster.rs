@@ -48,6 +48,7 @@ pub fn check(connect: &Connect) -> Vec<Finding> {
     findings.extend(facts.hidden().into_iter().map(|hidden| Finding::warning("rights", hidden, allow)));
     let mut client = connect.client();
     findings.extend(health::judge(&mut client, &facts));
+    findings.extend(health::all_schedule_ids(&mut client, &facts));
     // Once a topic is tiered, the brokers' own work shows the state of the store.
     if findings.iter().all(|finding| finding.about != "tiering") {
         findings.extend(health::try_stores(&mut client, &facts));

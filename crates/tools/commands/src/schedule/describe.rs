@@ -55,7 +55,8 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     };
     let records = records.as_deref().map(view::records);
     let partitions = view::partitions(&schedule);
-    let found = health::schedule(&schedule);
+    let mut found = health::schedule(&schedule);
+    found.extend(health::schedule_ids(&mut client, &schedule));
     let mut document = view::schedules(std::slice::from_ref(&schedule)).objects().remove(0);
     document["partitions"] = json!(partitions);
     document["records"] = json!(records.as_ref().ok());
