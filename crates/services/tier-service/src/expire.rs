@@ -68,7 +68,12 @@ impl Job {
         let settings = self.partition.settings();
         let plan = move |log: &mut Log, high_watermark| {
             let bound = log.retained_from().min(high_watermark);
-            Ok(tiering.plan_expiry(&id, &settings.topic, log, (bound, tiering.cluster.clocks.expiry_time(tiering.env()))))
+            Ok(tiering.plan_expiry(
+                &id,
+                &settings.topic,
+                log,
+                (bound, tiering.cluster.clocks.expiry_time(tiering.env())),
+            ))
         };
         let Expiries { starts, deadline, mut lineage } = self.with_log(plan).await?.ok_or(Failure::Stale)?;
         self.wake_at(deadline);

@@ -6,12 +6,13 @@ use anyhow::{Context, Result, bail};
 pub use chronik_calls::undelete::Deleted;
 use chronik_calls::undelete::{Led, Plan, Request};
 use chronik_calls::{
-    AbortKeptTransactions, BeginUndelete, FinishUndelete, ListDeletedTopics, MeasureKeptLogs,
+    AbortKeptTransactions, BeginUndelete, CheckUndeleteName, FinishUndelete, ListDeletedTopics, ListKeptLogs,
     MoveKeptSegments, PurgeDeletedTopic, RecoverKeptLogs,
 };
 use chronik_types::SortedMap;
 use chronik_types::{NodeId, Offset, PartitionIndex, TopicId};
 
+use crate::group::Standing;
 use crate::records::POLL;
 use crate::retention::Loss;
 use crate::schedule::TARGET_KEY;
@@ -30,15 +31,20 @@ pub fn list(client: &mut Client) -> Result<Vec<Deleted>, Error> {
     Ok(all)
 }
 
-/// Returns the bytes that the brokers which answer hold of each deleted topic, over all replicas.
-pub fn sizes(client: &mut Client) -> SortedMap<TopicId, u64> {
-    let mut sizes = SortedMap::new();
-    for broker in client.brokers().unwrap_or_default() {
-        for (id, bytes) in client.ask(Some(broker), SUBJECT, &MeasureKeptLogs {}).unwrap_or_default() {
-            *sizes.entry(id).or_default() += bytes;
+/// The bytes on all replicas of each partition of a deleted topic that has a log left.
+pub type Logs = SortedMap<PartitionIndex, u64>;
+
+/// Returns the logs of deleted topics on the running brokers, unless one of those does not answer.
+pub fn logs(client: &mut Client) -> Option<SortedMap<TopicId, Logs>> {
+    let mut all = SortedMap::<TopicId, Logs>::new();
+    for broker in client.brokers().ok()? {
+        for (id, logs) in client.ask(Some(broker), SUBJECT, &ListKeptLogs {}).ok()? {
+            for (partition, bytes) in logs {
+                *all.entry(id).or_default().entry(partition).or_default() += bytes;
+            }
         }
     }
-    sizes
+    Some(all)
 }
 
 /// Has the brokers remove what they keep of a deleted topic.
@@ -57,13 +63,15 @@ pub struct Undelete {
     pub plan: Plan,
     /// Each partition as its leader has last described it, with all transactions that this run has aborted.
     pub partitions: SortedMap<PartitionIndex, (NodeId, Led)>,
+    /// The groups to which [`Undelete::finish`] gives their offsets. It leaves an obstacle in those that get none.
+    pub groups: Vec<Standing>,
 }
 
 impl Undelete {
     /// Has the brokers recover their logs, and the controller create the read-only topic `name` from them.
     ///
     /// # Errors
-    /// A running broker does not answer, or the controller refuses.
+    /// A running broker does not answer or would protect `name` less, or the controller refuses.
     pub fn begin(
         client: &mut Client,
         deleted: &Deleted,
@@ -76,17 +84,30 @@ impl Undelete {
         let replicas = client.retry(|client| {
             let mut replicas = Vec::new();
             for broker in client.brokers()? {
+                if name != deleted.name && deleted.returning_as.is_none() {
+                    client.ask(
+                        Some(broker),
+                        &subject,
+                        &CheckUndeleteName { topic_id, name: name.to_owned() },
+                    )?;
+                }
                 replicas.extend(client.ask(Some(broker), &subject, &RecoverKeptLogs { topic_id })?);
             }
             Ok(replicas)
         })?;
         let request = Request { topic_id, name: name.to_owned(), replicas, accepts_loss, is_dry_run };
         let plan = client.ask_any(&subject, &BeginUndelete { request })?;
-        Ok(Undelete { deleted: deleted.clone(), name: name.to_owned(), plan, partitions: SortedMap::new() })
+        Ok(Undelete {
+            deleted: deleted.clone(),
+            name: name.to_owned(),
+            plan,
+            partitions: SortedMap::new(),
+            groups: Vec::new(),
+        })
     }
 
-    /// Gives the topic its remote segments, aborts its open transactions, and makes it writable. Returns whether it has
-    /// its former retention again, which it gets only if that deletes nothing at once.
+    /// Gives the topic its remote segments, aborts its open transactions, sets its groups' offsets, and makes it
+    /// writable. Returns whether it has its former retention again, which it gets only if that deletes nothing at once.
     ///
     /// # Errors
     /// A partition has no leader, lacks records or is not replicated in time. The topic then stays read-only.
@@ -110,6 +131,14 @@ impl Undelete {
             Some(end) if led.end < *end => Some(format!("ends at offset {}, and not at {end}", led.end)),
             _ => (led.high_watermark < led.end).then(|| "has too few replicas in sync".to_owned()),
         })?;
+        for group in &mut self.groups {
+            let set = group.set(client, &self.name, |index| Some(self.partitions.get(&index)?.1.end));
+            group.obstacle = match set {
+                // The offsets stay until the last step, so the next run can set them.
+                Err(error) if error.is_retriable() => return Err(error.into()),
+                set => set.err().map(|error| error.to_string()),
+            };
+        }
         // The pending records of a schedule are needed for longer than its retention.
         let restores_retention = self.plan.switched_off.iter().all(|(key, _)| key != TARGET_KEY)
             && Loss::estimate(client, &Owner::Topic(self.name.clone()), &self.plan.retention)

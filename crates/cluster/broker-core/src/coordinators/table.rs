@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use chronik_calls::ListGroupPositions;
 use chronik_calls::deletion::Pending;
 use chronik_coordinator::engine::{self, Engine};
 use chronik_coordinator::group::Groups;
@@ -14,6 +15,7 @@ use chronik_runtime::tasks::Tasks;
 use futures_util::future::BoxFuture;
 
 use super::{Coordinators, Hosted};
+use crate::calls::Handlers;
 use crate::coordinators::topics::CoordinatorTopic;
 use crate::service::Service;
 
@@ -77,6 +79,13 @@ impl Service for Coordinators {
             pending
         };
         Box::pin(async move { self.cluster.run_maintenance(ask).await })
+    }
+
+    fn calls(self: Arc<Self>, handlers: &mut Handlers) {
+        handlers.add(&self, |coordinators, _, ListGroupPositions { topic_id, name }| async move {
+            let here = Arc::clone(&coordinators);
+            Ok(coordinators.cluster.run_maintenance(move || here.positions(topic_id, &name)).await)
+        });
     }
 
     fn metrics(&self) -> Page {

@@ -113,7 +113,7 @@ pub trait Coordinator: Send + Sized + 'static {
     /// Decides a request.
     fn handle(&mut self, at: &EventContext<'_>, request: Self::Request, token: Token<Self>);
     /// Handles the deletion of topics.
-    fn topics_deleted(&mut self, _topics: &[(TopicId, Name)]) {}
+    fn topics_deleted(&mut self, _view: &dyn View, _topics: &[(TopicId, Name)]) {}
     /// Returns the state of groups that its timers would delete now.
     fn pending_deletions(&self, _at: &EventContext<'_>) -> Vec<Deletion> {
         Vec::new()

@@ -12,7 +12,7 @@ use super::{Call, Outcome, StateRequest};
 use crate::engine::{Coordinator, Settings, Token, Work};
 use crate::ledger::{Ledger, Log};
 use crate::machine::Machine;
-use crate::view::EventContext;
+use crate::view::{EventContext, View};
 
 /// Asks the broker to move the log start offset up to this offset. The records from there on are committed and add up
 /// to the whole state.
@@ -175,24 +175,27 @@ impl Coordinator for ShareStates {
         }
     }
 
-    fn topics_deleted(&mut self, topics: &[(TopicId, Name)]) {
-        if !topics.is_empty() {
-            let deleted: SortedMap<TopicId, Name> = topics.iter().cloned().collect();
+    fn topics_deleted(&mut self, view: &dyn View, topics: &[(TopicId, Name)]) {
+        let deleted: SortedMap<_, _> =
+            topics.iter().filter(|(id, _)| !view.may_return(*id)).cloned().collect();
+        if !deleted.is_empty() {
             self.delete(Trust::default(), Reason::TopicDeleted, |topic| deleted.get(&topic).cloned());
         }
     }
 
     fn pending_deletions(&self, at: &EventContext<'_>) -> Vec<Deletion> {
-        let unknown = self.state().partitions.keys().filter(|key| at.view.topic_by_id(key.topic).is_none());
+        let unknown = self.state().partitions.keys().filter(|key| is_gone(at.view, key.topic));
         unknown.map(|key| deletion(Reason::UnknownTopic, key, Name::default())).collect()
     }
 
     fn tick(&mut self, at: &EventContext<'_>) {
         if self.next_cold_snapshots <= at.clock {
             self.next_cold_snapshots = Millis(at.clock.0 + self.options.cold_snapshot_interval_ms);
-            // These topics were deleted while the partition had no coordinator, or their tombstones were refused.
-            let unknown = |topic| at.view.topic_by_id(topic).is_none().then(Name::default);
-            self.delete(at.view.trust(), Reason::UnknownTopic, unknown);
+            // These topics are no longer kept, or were deleted while the partition had no coordinator, or their
+            // tombstones were refused.
+            self.delete(at.view.trust(), Reason::UnknownTopic, |topic| {
+                is_gone(at.view, topic).then(Name::default)
+            });
             self.snapshot_cold(at.date);
         }
         if self.next_prune <= at.clock {
@@ -228,6 +231,10 @@ impl Coordinator for ShareStates {
     fn resign(self) -> Vec<Token<Self>> {
         self.ledger.resign()
     }
+}
+
+fn is_gone(view: &dyn View, topic: TopicId) -> bool {
+    view.topic_by_id(topic).is_none() && !view.may_return(topic)
 }
 
 fn deletion(reason: Reason, key: &SharePartitionKey, topic: Name) -> Deletion {

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, unreachable_pub, reason = "tests and their support modules")]
 
 mod apply;
+mod backup;
 mod balance;
 mod cluster;
 mod commands;
@@ -17,6 +18,7 @@ mod offsets;
 mod queues;
 mod recover;
 mod samples;
+mod schedules;
 mod security;
 // Needs `/proc` and GNU's `env`.
 #[cfg(target_os = "linux")]

@@ -11,9 +11,9 @@ use chronik_types::Name;
 use chronik_types::PartitionIndex;
 use chronik_types::permit::{Deletion, Reason};
 
-use crate::ages::Ages;
 use super::offset_delete::deletion;
 use super::rebalance::after;
+use crate::ages::Ages;
 use crate::group::kind::Existing;
 use crate::group::shard::{ClassicState, TICK_WORK_MAX, TIMER_WORK, Timer};
 use crate::group::{GroupShard, Offsets};
@@ -24,6 +24,7 @@ impl<T> GroupShard<T> {
     pub(in crate::group) fn expire_offsets(&mut self, at: &EventContext<'_>) {
         if self.expiring.is_empty() {
             self.expiring = self.group_ids();
+            self.forget_kept_offsets(at.view);
         }
         let mut work = 0;
         while work < TICK_WORK_MAX
@@ -74,7 +75,12 @@ impl<T> GroupShard<T> {
         pending
     }
 
-    fn expired_offsets(&self, at: &EventContext<'_>, ages: &mut Ages, name: &Name) -> Vec<(Name, PartitionIndex)> {
+    fn expired_offsets(
+        &self,
+        at: &EventContext<'_>,
+        ages: &mut Ages,
+        name: &Name,
+    ) -> Vec<(Name, PartitionIndex)> {
         let mut expired = Vec::new();
         let pending = self.pending_partitions(name);
         let is_subscribed = self.subscriptions(name);
