@@ -99,7 +99,7 @@ class Site:
             self.follow("--rejoin --execute", id_)
 
     def await_elections(self):
-        proc.eventually(lambda: assert_contains(self.follow("cluster recovery"), "Every partition has elected"))
+        proc.eventually(lambda: assert_contains(self.follow("cluster review-recovery"), "Every partition has elected"))
 
     def finish(self):
         """Steps 4 and 6."""
@@ -151,7 +151,7 @@ def test_all_controllers_are_lost_and_one_broker(servers):
     site.recover(site.newest([1, 2]))
     for node in [site.nodes[id_].launch() for id_ in (9, 1, 2)]:
         node.wait_ready(2)
-    assert_contains(site.follow("cluster recovery"), "waits for these brokers: 3")
+    assert_contains(site.follow("cluster review-recovery"), "waits for these brokers: 3")
     assert_contains(site.run("chronik doctor", expect="failure"), "--without 3")
     assert_contains(site.follow("--confirm", expect="failure"), "wait for broker 3")
     site.follow("--without 3")
@@ -262,7 +262,7 @@ def test_old_controllers_and_a_recovered_one_ignore_each_other(servers):
     for node in [site.nodes[id_].launch() for id_ in (1, 2)]:
         node.wait_ready(2)
     site.nodes[3].launch().wait_until("it is refused", lambda: OTHER_HISTORY in site.nodes[3].output())
-    assert_contains(site.follow("cluster recovery"), "never recovered")
+    assert_contains(site.follow("cluster review-recovery"), "never recovered")
     site.nodes[3].kill()
     site.follow("--rejoin --execute", 3)
     site.nodes[3].start()

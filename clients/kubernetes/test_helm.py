@@ -268,7 +268,7 @@ def test_a_lost_quorum_is_recovered_in_the_pods(release):
                     "--config=/etc/chronik/config/node-1.properties", pod="kafka-1")
     switch("false")
     release.settled(3)
-    release.chronik("cluster", "recovery", "--confirm")
+    release.chronik("cluster", "review-recovery", "--confirm")
     assert_contains(release.chronik("consume", "orders"), "coffee")
 
 

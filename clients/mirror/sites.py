@@ -177,7 +177,7 @@ def values(cluster, topic):
 
 
 def set_aside(cluster):
-    return tools.chronik("recover", *(node.data for node in cluster.nodes.values()), "--print")
+    return tools.chronik("salvage", *(node.data for node in cluster.nodes.values()), "--print")
 
 
 def overrides(cluster, topic):

@@ -104,7 +104,7 @@ def test_failover_and_failback(servers):
     print(f"the failback has copied {back.copied_bytes():,} of {total:,} bytes; the difference is {difference:,}")
     assert back.copied_bytes() == difference
     for name in writers:
-        saved = tools.chronik("recover", *(node.data for node in first.nodes.values()), "--topic", name, "--print",
+        saved = tools.chronik("salvage", *(node.data for node in first.nodes.values()), "--topic", name, "--print",
                               "-o", "json")
         records = [json.loads(line) for line in saved.splitlines() if line.startswith("{")]
         assert lost[name] <= {(one["partition"], one["offset"]) for one in records}

@@ -177,4 +177,4 @@ def test_a_second_site(servers):
             east.start()
     for cluster in (east, west):
         assert_result(cluster, "written in the west", "back in the east")
-    assert_contains(tools.chronik("recover", east.nodes[1].data, "--print"), "lost")
+    assert_contains(tools.chronik("salvage", east.nodes[1].data, "--print"), "lost")

@@ -5,7 +5,7 @@ use anyhow::Result;
 use crate::why;
 use crate::{
     Printer, acl, apply, cluster, completions, config, consume, debug, doctor, group, health, kafka_script,
-    metadata, mirror, produce, quota, recover, schedule, schema, strimzi, table, tier, top, topic,
+    metadata, mirror, produce, quota, salvage, schedule, schema, strimzi, table, tier, top, topic,
     transaction, user,
 };
 
@@ -53,7 +53,8 @@ pub enum Command {
     Metadata(metadata::Arguments),
     /// Show records that were truncated because the leader, or a mirror's source, did not have them; print them,
     /// write them to a topic, or delete them
-    Recover(recover::Arguments),
+    #[command(alias = "recover")]
+    Salvage(salvage::Arguments),
     /// Show what has deleted the records of a topic, and when
     Why(why::Arguments),
     /// Add, list and delete SCRAM users
@@ -97,7 +98,7 @@ impl Command {
             Command::Doctor(arguments) => doctor::run(arguments, printer),
             Command::Debug(arguments) => debug::run(arguments, printer),
             Command::Metadata(arguments) => metadata::run(arguments, printer),
-            Command::Recover(arguments) => recover::run(arguments, printer),
+            Command::Salvage(arguments) => salvage::run(arguments, printer),
             Command::Why(arguments) => why::run(arguments, printer),
             Command::User(arguments) => user::run(arguments, printer),
             Command::Quota(arguments) => quota::run(arguments, printer),

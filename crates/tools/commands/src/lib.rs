@@ -29,7 +29,7 @@ pub mod output;
 pub mod preflight;
 pub mod produce;
 pub mod quota;
-pub mod recover;
+pub mod salvage;
 pub mod schedule;
 pub mod schema;
 pub mod strimzi;

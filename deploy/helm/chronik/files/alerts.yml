@@ -350,14 +350,14 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.dir }} of {{ $labels.instance }} has {{ $value }} stray logs"
-          todo: "chronik recover {{ $labels.dir }}"
+          todo: "chronik salvage {{ $labels.dir }}"
       - alert: ChronikTruncatedFilesPileUp
         expr: chronik_log_dir_truncated_bytes > 1e9 or chronik_log_dir_truncated_files > 10000
         for: 30m
         labels: { severity: ticket }
         annotations:
           summary: "Files with truncated records pile up in {{ $labels.dir }} of {{ $labels.instance }}"
-          todo: "chronik recover {{ $labels.dir }}"
+          todo: "chronik salvage {{ $labels.dir }}"
       - alert: ChronikCertificateExpiring
         expr: chronik_certificate_expiry_time_seconds - time() < 14 * 86400
         for: 10m

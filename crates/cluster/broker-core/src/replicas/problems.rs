@@ -40,7 +40,7 @@ impl Replicas {
             );
             add(
                 text,
-                "`chronik recover` reads the saved records; remove their file when you are done with it",
+                "`chronik salvage` reads the saved records; remove their file when you are done with it",
             );
         }
         for partition in self.coordinators.too_small(self.cluster.env.now()) {

@@ -95,7 +95,7 @@ impl Reconcile {
             Ok(Some(path)) => tracing::warn!(
                 partition = %name, topic_id = %id, path = %path.display(),
                 "the metadata does not assign this log to this broker, and may be out of date: it is kept as a stray log. \
-                 `chronik recover` shows and deletes its records"
+                 `chronik salvage` shows and deletes its records"
             ),
             Err(error) => {
                 dir.has_unknown_folders.store(true, Ordering::Relaxed);

@@ -16,7 +16,7 @@ mod mistakes;
 mod node;
 mod offsets;
 mod queues;
-mod recover;
+mod salvage;
 mod samples;
 mod schedules;
 mod security;

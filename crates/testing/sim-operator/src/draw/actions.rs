@@ -137,7 +137,7 @@ const EXCUSED: &[(&str, &str)] = &[
     ("health", "it opens sockets of its own"),
     ("kafka-script", "it takes the options of Kafka's scripts; the suite `image-defaults` runs it"),
     ("debug bundle", "it writes a file"),
-    ("recover", "it works on a stopped node's files"),
+    ("salvage", "it works on a stopped node's files"),
     ("config check", "it needs no cluster"),
     ("config explain", "it needs no cluster"),
     ("config reference", "it needs no cluster"),

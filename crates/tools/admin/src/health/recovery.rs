@@ -15,14 +15,14 @@ pub(super) fn check(client: &mut Client, broker: NodeId) -> Option<Finding> {
         return Some(Finding::wrong(
             "recovery",
             format!("the quorum was recovered, and the election of {waiting} waits for these brokers: {ids}"),
-            format!("start them; if they are lost, run `chronik cluster recovery --without {ids}`"),
+            format!("start them; if they are lost, run `chronik cluster review-recovery --without {ids}`"),
         ));
     }
     (!recovery.is_confirmed).then(|| {
         Finding::warning(
             "recovery",
             "the quorum was recovered, so nothing is deleted unasked, uploaded or balanced, and disks fill up",
-            "check what `chronik cluster recovery` lists, and then run it with --confirm",
+            "check what `chronik cluster review-recovery` lists, and then run it with --confirm",
         )
     })
 }

@@ -44,11 +44,12 @@ crate::subcommands! {
     ///
     /// Stop all nodes, and run this on each, brokers too, to see how far its copy of the metadata goes. Run it with
     /// --execute on one controller, with the newest copy. Run it with --rejoin --execute on the other controllers.
-    /// Then start all nodes, and finish with `chronik cluster recovery`. If the quorum works and only one node is
+    /// Then start all nodes, and finish with `chronik cluster review-recovery`. If the quorum works and only one node is
     /// refused, --rejoin on that node is enough.
     RecoverQuorum(recover_quorum::Arguments) => recover_quorum::run,
-    /// After recover-quorum: show what the elections wait for, go on without lost brokers, and resume retention
-    Recovery(recovery::Arguments) => recovery::run,
+    /// After recover-quorum: show what the elections wait for, and what would be deleted; then confirm
+    #[command(alias = "recovery")]
+    ReviewRecovery(recovery::Arguments) => recovery::run,
     /// Show the levels of the cluster's features, such as metadata.version, and change them after an upgrade
     Features(features::Arguments) => features::run,
     /// Show which node leads a partition, since when, and why

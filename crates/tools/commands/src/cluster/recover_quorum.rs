@@ -23,7 +23,7 @@ pub(super) const RISKS: [&str; 4] = [
     "Later changes of the metadata are lost. Deleted topics, users, passwords and tokens are back, and so are revoked rights.",
     "Settings are as they were then: a shorter retention applies again, and mirrors and schedules run as they did.",
     "The logs of later topics and partitions are set aside, without what is only in the bucket: `chronik tier cat` prints that.",
-    "Records that the elected log lacks are set aside too. `chronik recover DIRECTORY` lists both kinds on each broker.",
+    "Records that the elected log lacks are set aside too. `chronik salvage DIRECTORY` lists both kinds on each broker.",
 ];
 
 /// How long another controller may take to accept a connection.
@@ -207,7 +207,7 @@ fn recover(
     }
     let kept = recovery.run(&files, platform::now(), &mut platform::random)?;
     printer.line("Recovered. Run this command with --rejoin --execute on each other controller. Then start all nodes, and run \
-         `chronik cluster recovery`.")?;
+         `chronik cluster review-recovery`.")?;
     Ok(kept)
 }
 

@@ -1,4 +1,4 @@
-//! `chronik cluster recovery`: follows and finishes what `recover-quorum` has begun.
+//! `chronik cluster review-recovery`: follows and finishes what `recover-quorum` has begun.
 
 use anyhow::{Context, Result, ensure};
 use chronik_admin::deletions;
@@ -29,7 +29,7 @@ pub struct Arguments {
     connect: Connect,
 }
 
-/// Runs `chronik cluster recovery`.
+/// Runs `chronik cluster review-recovery`.
 ///
 /// # Errors
 /// The cluster does not answer, or refuses the step.
@@ -42,7 +42,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
             let missing = joined(&recovery.missing_brokers, ",");
             ensure!(
                 missing.is_empty(),
-                "the elections wait for broker {missing}: start it, or first run `chronik cluster recovery --without {missing}`"
+                "the elections wait for broker {missing}: start it, or first run `chronik cluster review-recovery --without {missing}`"
             );
             let mut lines =
                 deletions::pending(&mut client).context("ask what would be deleted, which --yes skips")?;

@@ -61,7 +61,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     printer.document(&json!({ "name": name, "topics": topics }))?;
     printer.line(format!("following the source again: {}", named(&topics)))?;
     if recovery == Recovery::Truncate {
-        printer.line("`chronik recover DIRECTORY`, on each broker's machine, lists the truncated records")?;
+        printer.line("`chronik salvage DIRECTORY`, on each broker's machine, lists the truncated records")?;
     }
     Ok(())
 }

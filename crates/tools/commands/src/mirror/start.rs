@@ -24,7 +24,7 @@ pub struct Arguments {
     #[arg(long, default_value = "earliest", allow_hyphen_values = true, value_parser = beginning)]
     from: Beginning,
     /// Let topics that exist here follow the source again; records that differ from the source's are saved for
-    /// `chronik recover`, and older ones stay
+    /// `chronik salvage`, and older ones stay
     #[arg(long)]
     failback: bool,
     /// Do not ask before a failback
@@ -84,7 +84,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         ))?;
     }
     if arguments.failback && !topics.is_empty() {
-        printer.line("`chronik recover DIRECTORY`, on each broker's machine, lists the truncated records")?;
+        printer.line("`chronik salvage DIRECTORY`, on each broker's machine, lists the truncated records")?;
     }
     if !topics.is_empty() {
         printer.line(format!("`chronik mirror describe {name}` shows the lag"))?;

@@ -435,7 +435,7 @@ impl<'a> Planner<'a> {
         } else if is_same {
             refused(
                 "It takes writes here. With --failback it follows the source again, and the records that only this \
-                 cluster has are truncated, and saved for `chronik recover`."
+                 cluster has are truncated, and saved for `chronik salvage`."
                     .to_owned(),
             )
         } else {

@@ -84,7 +84,7 @@ fn extend(
     if context.state.is_recovering() && tiering.is_some_and(|on| on.trim().eq_ignore_ascii_case("true")) {
         let message = format!(
             "The bucket may have partitions of {} that the recovered metadata does not know, and new ones would replace \
-             them. Add partitions after `chronik cluster recovery --confirm`.",
+             them. Add partitions after `chronik cluster review-recovery --confirm`.",
             more.name
         );
         return Err(CommandError::new(ErrorCode::PolicyViolation, message));

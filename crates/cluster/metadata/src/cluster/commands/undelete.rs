@@ -147,7 +147,7 @@ fn elect(
             let message = format!(
                 "The topic was deleted before the quorum was recovered, and may have been undeleted since: only {} of \
                  the {factor} logs of partition {index} are kept. Start the brokers that are down, or read its records \
-                 with `chronik tier cat` and `chronik recover`.",
+                 with `chronik tier cat` and `chronik salvage`.",
                 logs.len()
             );
             return Err(CommandError::new(ErrorCode::InvalidRequest, message));

@@ -1,4 +1,4 @@
-//! Tests `chronik recover` on the files that a truncation leaves behind: the saved batches and their report.
+//! Tests `chronik salvage` on the files that a truncation leaves behind: the saved batches and their report.
 
 use std::fs;
 
@@ -10,7 +10,7 @@ const REPORT: &str = r#"{"topic":"orders","topicId":"AAAAAAAAQACAAAAAAAAAAQ","pa
     "reason":"the leader's log differs from here on","timestamp":1700000000000}"#;
 
 fn recover(data: &std::path::Path, arguments: &[&str]) -> String {
-    let output = chronik(&[&["recover", data.to_str().unwrap()], arguments].concat(), "");
+    let output = chronik(&[&["salvage", data.to_str().unwrap()], arguments].concat(), "");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()
 }

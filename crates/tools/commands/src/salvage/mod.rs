@@ -1,4 +1,4 @@
-//! `chronik recover`: shows and restores records that were truncated because the leader, or the source of a mirror,
+//! `chronik salvage`: shows and restores records that were truncated because the leader, or the source of a mirror,
 //! did not have them, and the records of stray logs.
 //!
 //! The command works on the files of a data directory, and is safe while the node runs: the node never touches a saved
@@ -45,7 +45,7 @@ pub struct Arguments {
     connect: Connect,
 }
 
-/// Runs `chronik recover`.
+/// Runs `chronik salvage`.
 ///
 /// # Errors
 /// A directory or a file cannot be read, a file is damaged, or the records cannot be written.
