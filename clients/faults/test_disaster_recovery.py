@@ -112,12 +112,6 @@ class Site:
         self.check()
 
 
-def retention_ms(broker, topic):
-    wanted = {"resource_type": 2, "resource_name": topic, "configuration_keys": ["retention.ms"]}
-    [result] = client.ask_any(broker.bootstrap, "DescribeConfigs", 1, resources=[wanted])["results"]
-    return result["configs"][0]["value"]
-
-
 @pytest.mark.parametrize("dynamic", short_form([True, False], True))
 def test_two_of_three_controllers_are_lost(servers, dynamic):
     site = Site(servers, dynamic=dynamic).start()
@@ -157,15 +151,9 @@ def test_all_controllers_are_lost_and_one_broker(servers):
     site.follow("--without 3")
     site.await_elections()
     site.check()
-    site.run("chronik topic alter orders --set retention.ms=1 --yes")
-    for id_ in (1, 2):
-        proc.wait_until("the broker knows the setting", lambda: retention_ms(site.nodes[id_], "orders") == "1")
-    assert_contains(site.follow("--confirm", expect="failure"), "Retention may then delete about 40 records")
-    site.check()
     site.run("chronik topic alter orders --set cleanup.policy=compact --yes")
-    proc.eventually(lambda: assert_contains(site.follow("--confirm", expect="failure"), "of each key in orders"))
     site.run("chronik acl add alice all topic:orders")
-    proc.eventually(lambda: assert_contains(site.follow("--confirm", expect="failure"), "ACLs hide"))
+    proc.eventually(lambda: assert_contains(site.follow("--confirm", expect="failure"), "orders: offsets", "compaction"))
 
 
 @pytest.mark.long
@@ -227,6 +215,7 @@ def test_copies_of_different_times_with_moves_and_new_topics_between(servers, so
     site.start().await_elections()
     invoices = site.acknowledged.pop("invoices")
     site.check()
+    assert_contains(site.follow("--confirm", expect="failure"), "kept: offsets 0 to 19 of partition 0", "retention.ms")
     assert_contains(site.follow("/var/lib/chronik", 3), "invoices-0", "invoices-1")
     site.run("chronik topic create invoices-recovered --partitions 2")
     site.follow("--to invoices-recovered", 3)

@@ -1,5 +1,6 @@
 //! Asks the brokers what they have deleted, and what they would delete after a recovery (docs/design/deleting.md).
 
+pub use chronik_calls::Recovery;
 use chronik_calls::deletion::Entry;
 pub use chronik_calls::deletion::Extent;
 use chronik_calls::{ListDeletions, ListPendingDeletions};

@@ -1,7 +1,8 @@
 //! `chronik cluster review-recovery`: follows and finishes what `recover-quorum` has begun.
 
 use anyhow::{Context, Result, ensure};
-use chronik_admin::deletions;
+use chronik_admin::Client;
+use chronik_admin::deletions::{self, Recovery};
 use chronik_admin::text::{counted, joined, time};
 use chronik_types::{Millis, NodeId};
 use serde_json::json;
@@ -44,20 +45,9 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
                 missing.is_empty(),
                 "the elections wait for broker {missing}: start it, or first run `chronik cluster review-recovery --without {missing}`"
             );
-            let mut lines =
-                deletions::pending(&mut client).context("ask what would be deleted, which --yes skips")?;
-            if recovery.waiting_partitions > 0 {
-                lines.push(format!(
-                    "{} cannot tell before an election",
-                    counted(recovery.waiting_partitions, "partition")
-                ));
-            }
-            if !lines.is_empty() {
-                confirm(&format!(
-                    "By the recovered metadata, this would be deleted or not served:\n- {}\n{REMEDIES}",
-                    lines.join("\n- ")
-                ))?;
-            }
+            let pending =
+                pending(&mut client, &recovery).context("ask what would be deleted, which --yes skips")?;
+            pending.map_or(Ok(()), |text| confirm(&text))?;
         }
         client.confirm_recovery()?;
     } else if !arguments.without.is_empty() {
@@ -104,5 +94,25 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     printer.line(
         "Nothing is deleted unasked, uploaded or balanced until you add --confirm. Before that, check:",
     )?;
-    RISKS.iter().try_for_each(|risk| printer.line(format!("- {risk}")))
+    RISKS.iter().try_for_each(|risk| printer.line(format!("- {risk}")))?;
+    if recovery.waiting_partitions > 0 {
+        return Ok(());
+    }
+    printer.line(match pending(&mut client, &recovery) {
+        Ok(text) => text.unwrap_or_else(|| "Nothing would be deleted now.".to_owned()),
+        Err(error) => format!("What would be deleted is not known: {error}"),
+    })
+}
+
+/// Describes what the confirmation would delete, unless that is certain to be nothing.
+fn pending(client: &mut Client, recovery: &Recovery) -> Result<Option<String>> {
+    let mut lines = deletions::pending(client)?;
+    if recovery.waiting_partitions > 0 {
+        let waiting = counted(recovery.waiting_partitions, "partition");
+        lines.push(format!("{waiting} cannot tell before an election"));
+    }
+    Ok((!lines.is_empty()).then(|| {
+        let lines = lines.join("\n- ");
+        format!("By the recovered metadata, this would be deleted or not served:\n- {lines}\n{REMEDIES}")
+    }))
 }
