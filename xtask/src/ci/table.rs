@@ -14,24 +14,24 @@ use crate::step::Cost;
 
 /// The CPU seconds of each step after a change in the lowest crate, on the machine of docs/design/build.md.
 const BUDGETS: [(&str, u64); 15] = [
-    ("test", 0),
-    ("tidy", 0),
-    ("format", 0),
-    ("deny", 0),
-    ("ship", 0),
-    ("helm", 0),
-    ("clients", 0),
-    ("clippy", 0),
-    ("optimized-tests", 0),
-    ("elections", 0),
-    ("seeds", 0),
-    ("scenarios", 0),
-    ("planted", 0),
-    ("macos", 0),
-    ("build", 0),
+    ("test", 330),
+    ("tidy", 30),
+    ("format", 10),
+    ("deny", 10),
+    ("ship", 110),
+    ("helm", 70),
+    ("clients", 800),
+    ("clippy", 150),
+    ("optimized-tests", 700),
+    ("elections", 70),
+    ("seeds", 200),
+    ("scenarios", 200),
+    ("planted", 100),
+    ("macos", 80),
+    ("build", 250),
 ];
 /// The size of the development build in MB, which is the same on every machine of a kind.
-const BINARY_MB: u64 = 0;
+const BINARY_MB: u64 = 230;
 
 struct Row {
     name: &'static str,

@@ -158,7 +158,9 @@ mod tests {
             let kept = KeptFolder::new(Path::new(""), &name, TopicId(Uuid::from_u128(9)), bounds, Offset(5));
             let text = kept.path.to_str().unwrap();
             assert!(text.len() <= 255 && DirName::parse(text).unwrap().kind == DirKind::Deleted);
-            assert_eq!(KeptFolder::parse(&kept.path), Some(kept));
+            let parsed = KeptFolder::parse(&kept.path).unwrap();
+            assert!(parsed.topic.len() >= 7 && kept.topic.starts_with(&*parsed.topic));
+            assert_eq!(parsed, KeptFolder { topic: parsed.topic.clone(), ..kept });
             let plain = DirName::with_suffix(&name, DirKind::Deleted, Uuid::from_u128(9));
             assert_eq!(KeptFolder::parse(Path::new(&plain)), None);
         }

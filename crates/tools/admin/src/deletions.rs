@@ -28,7 +28,7 @@ pub fn history(client: &mut Client, topic: &str) -> Result<(Vec<Deleted>, Vec<Er
     for &broker in &brokers {
         match client.ask(Some(broker), "the deletions", &ListDeletions { topic: topic.to_owned() }) {
             Ok(history) => {
-                all.extend(history.into_iter().map(|(time, entry)| Deleted { time, broker, entry }))
+                all.extend(history.into_iter().map(|(time, entry)| Deleted { time, broker, entry }));
             }
             Err(error) => errors.push(error),
         }

@@ -272,7 +272,7 @@ fn another_clusters_objects_are_read_and_never_deleted() {
         Some(Origin { is_own: false, prefix: "pre/".into(), topic, topic_id, log_start: Offset(0) });
     (restored.partition.topic, restored.partition.topic_id) = ("copy".into(), TopicId::METADATA);
     assert_eq!(read_all(&ours, &restored).unwrap().0, sample(0, "log"));
-    now(ours.delete(&restored)).unwrap();
+    now(ours.delete(&restored, &Permit::for_own_log())).unwrap();
     assert_eq!(store.counts().deletes, 0);
 }
 

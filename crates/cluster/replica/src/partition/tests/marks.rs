@@ -29,7 +29,7 @@ fn every_change_marks_and_reading_does_not() {
         ("an append", &|| drop(append(&partition, &["a", "b"], false))),
         ("a sync", &|| partition.sync(&at_once())),
         ("deleting records", &|| {
-            _ = partition.with_log(|log, _| log.delete_records(Offset(1), &Permit::for_own_log()))
+            _ = partition.with_log(|log, _| log.delete_records(Offset(1), &Permit::for_own_log()));
         }),
         ("new settings", &|| partition.reconfigure(settings(2, 1))),
         ("a new leader epoch", &|| lead(&partition, 2, 2, &[1, 2])),

@@ -203,7 +203,7 @@ impl World {
                 self.log().assign_epoch(epoch);
             }
             Op::Retention => self.retention(),
-            Op::DeleteRecords { percent } => self.delete_records(percent, &Permit::for_own_log()),
+            Op::DeleteRecords { percent } => self.delete_records(percent),
             Op::Truncate { percent } => self.truncate(percent),
             Op::StartOver => self.start_over(),
             Op::CloseAndOpen => self.close_and_open(),
