@@ -37,7 +37,7 @@ const RULES: &[(&[&str], &[&str])] = &[
     (
         &["mark_deleted(", "mark_all_deleted", "empty_segments(", "log_dir.remove(", " dir.remove("],
         &[
-            "storage/log/src/{dir,log/clean,log/retention}",
+            "storage/log/src/{dir,log/clean,log/future/switch,log/retention}",
             "cluster/broker-core/src/{boot/scan,replicas/deletion,replicas/kept/space,replicas/replication/copy_again}",
         ],
     ),

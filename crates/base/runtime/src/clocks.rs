@@ -210,7 +210,8 @@ mod tests {
 
     /// Returns the expiry time, timestamp and date of the first of these brokers, in days. It is the controller.
     fn readings(days: &[i64]) -> ([i64; 3], Option<Doubt>) {
-        let (env, clocks) = (env_at(days[0]), Clocks::default());
+        let env = env_at(days[0]);
+        let clocks = Clocks::default();
         let brokers = Reporters { controller: NodeId(0), registered: days.len(), active: days.len() };
         let report = |(id, day)| clocks.compare(&env, NodeId(id), Millis(day * DAY), brokers);
         let medians: Vec<_> = (0..).zip(days.iter().copied()).filter_map(report).collect();
@@ -221,7 +222,8 @@ mod tests {
 
     #[test]
     fn one_wrong_clock_neither_expires_early_nor_dates_back() {
-        let (ahead, behind) = (Some(Doubt::Ahead(864_000)), Some(Doubt::Behind(864_000)));
+        let ahead = Some(Doubt::Ahead(864_000));
+        let behind = Some(Doubt::Behind(864_000));
         assert_eq!(readings(&[100]), ([100, 100, 100], None));
         assert_eq!(readings(&[100, 90]), ([90, 100, 100], ahead));
         assert_eq!(readings(&[100, 110]), ([100, 100, 110], behind));
@@ -246,7 +248,8 @@ mod tests {
 
     #[test]
     fn the_wait_for_another_clock_is_reported_and_ends() {
-        let (env, clocks) = (env_at(1), Clocks::default());
+        let env = env_at(1);
+        let clocks = Clocks::default();
         let after = |seconds| {
             env.elapsed_secs.store(seconds, Ordering::Relaxed);
             clocks.learn(&env, Comparison::Pending);
@@ -259,7 +262,8 @@ mod tests {
 
     #[test]
     fn a_clock_that_jumps_between_heartbeats_does_no_harm() {
-        let (env, clocks) = (env_at(100), Clocks::default());
+        let env = env_at(100);
+        let clocks = Clocks::default();
         let now = Millis(100 * DAY);
         clocks.learn(&env, Comparison::Made(Median { earlier: now, later: now }));
         env.elapsed_secs.store(7, Ordering::Relaxed);

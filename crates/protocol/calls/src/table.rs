@@ -155,9 +155,12 @@ crate::field::messages! {
     }
 }
 
+/// The folder of all tables, under the store's prefix.
+pub const FOLDER: &str = "tables/";
+
 /// Returns the folder with the tables of a topic, after the store's prefix. Each has a folder of its own in it.
 pub fn folder(topic: &str, id: TopicId) -> String {
-    format!("tables/{topic:.200}-{}", id.0.simple())
+    format!("{FOLDER}{topic:.200}-{}", id.0.simple())
 }
 
 impl Selection {

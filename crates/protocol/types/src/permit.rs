@@ -58,7 +58,7 @@ reasons! {
     TopicDeleted = "topic_deleted", Request, loss: true, "the topic was deleted";
     KeepingEnded = "keeping_ended", Request, loss: true, "the deleted topic was purged, expired or undeleted";
     OffsetsDeleted = "offsets_deleted", Request, loss: true, "a request deleted the group or its offsets";
-    TieringDisabled = "tiering_disabled", Request, loss: true, "tiering was switched off";
+    TieringDisabled = "tiering_disabled", Request, loss: true, "tiering was switched off, or the recovered metadata lacks it";
     TableDropped = "table_dropped", Request, loss: true, "the table was dropped";
     RowsErased = "rows_erased", Request, loss: true, "`chronik table erase`";
 
@@ -80,7 +80,8 @@ reasons! {
     KeptTime = "kept_time", Metadata, loss: true, "chronik.topic.undelete.ms";
     KeptSize = "kept_size", Metadata, loss: true, "chronik.topic.undelete.bytes";
     UnknownTopic = "unknown_topic", Metadata, loss: true, "the metadata has no such topic or partition";
-    NotTiered = "not_tiered", Metadata, loss: true, "they are in the bucket, and the topic is not tiered";
+    NotTiered = "not_tiered", Metadata, loss: true, "only in the bucket, and the metadata did not tier the topic";
+    UnknownTable = "unknown_table", Metadata, loss: true, "a table in the bucket that the metadata lacks";
     LocalRetention = "local_retention", Metadata, loss: false, "the bucket has them";
     Reassigned = "reassigned", Metadata, loss: false, "the replica has left this broker";
     Obsolete = "obsolete", Metadata, loss: false, "the files or snapshots were replaced, or hold only deleted data";

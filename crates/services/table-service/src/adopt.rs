@@ -3,11 +3,13 @@
 //! A commit's metadata is written after its other files, and has its next offsets. So it is a valid state of the table
 //! whether its commit was recorded or not, as long as those files exist.
 
+use chronik_calls::table::FOLDER;
 use chronik_config::TableMode;
 use chronik_runtime::store::{Object, StoreError};
 use chronik_table::names;
 use chronik_table::progress::Progress;
 use chronik_table::table::Table;
+use chronik_types::permit::{Deletion, Reason};
 use chronik_types::{SortedSet, TopicId};
 
 use crate::create::{CLUSTER_ID, ID};
@@ -70,7 +72,25 @@ impl Tables {
             entry.metadata = Some(url);
             return Ok(true);
         }
+        if !has_own && entry.metadata.is_some() {
+            return Err(Failure::Gone);
+        }
         Ok(false)
+    }
+
+    /// Returns the tables in the store that `__tables` lacks. Their files stay, and nothing serves them.
+    pub(crate) async fn unknown_tables(&self) -> Result<Vec<Deletion>, Failure> {
+        let prefix = format!("{}{FOLDER}", self.prefix());
+        let objects = self.files.store.list(&prefix).await?;
+        let metadata = objects.iter().filter(|object| names::is_metadata(&object.key));
+        let folders: SortedSet<_> =
+            metadata.filter_map(|object| object.key.strip_prefix(&prefix)?.split('/').next()).collect();
+        let unknown = folders.iter().filter_map(|folder| {
+            let (topic, id) = folder.rsplit_once('-')?;
+            let id = Some(TopicId(id.parse().ok()?)).filter(|id| self.catalog.entry(*id).is_none())?;
+            Some(Deletion::of_topic(Reason::UnknownTable, &topic.into(), id))
+        });
+        Ok(unknown.collect())
     }
 
     /// Loads a table of either mode, which its partitioning tells.

@@ -11,6 +11,11 @@ use chronik_types::ErrorCode;
 pub enum Failure {
     #[error("the object store fails: {0}")]
     Store(#[from] StoreError),
+    #[error(
+        "the store has no metadata of the table; if it was dropped after a backup that you have restored, \
+         `chronik table drop` lets a new one begin"
+    )]
+    Gone,
     #[error("{url} is not in the brokers' object store, {store}")]
     OtherStore { url: String, store: String },
     #[error("{url} is not in the table's folder, {folder}: undo that change in the catalog")]

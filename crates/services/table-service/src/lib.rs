@@ -37,6 +37,7 @@ mod verify;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use chronik_broker_core::calls::Handlers;
 use chronik_broker_core::cluster::Cluster;
@@ -52,7 +53,7 @@ use chronik_metadata::cluster::{ClusterState, ConfigResource, TABLES_TOPIC};
 use chronik_registry::framing::Part;
 use chronik_runtime::env::Env;
 use chronik_runtime::metrics::{Page, write_all};
-use chronik_runtime::wait::Changes;
+use chronik_runtime::wait::{Changes, unless};
 use chronik_table::convert::{Lookup, Named};
 use chronik_table::maintenance;
 use chronik_table::maintenance::Policy;
@@ -67,6 +68,8 @@ pub use error::{CatalogError, Failure};
 use files::Files;
 use status::Handle;
 
+/// How long the review of a recovery waits for the store.
+const LISTING_TIMEOUT: Duration = Duration::from_secs(5);
 /// How many tables of a broker read their topics at a time. One more merges, and the rest of the memory is for keys.
 const ROUNDS_MAX: usize = 2;
 
@@ -154,6 +157,10 @@ impl Service for Tables {
     fn pending_deletions(self: Arc<Self>) -> BoxFuture<'static, Pending> {
         Box::pin(async move {
             let mut pending = Pending::default();
+            match unless(self.unknown_tables(), self.env().sleep(LISTING_TIMEOUT)).await {
+                Some(Ok(unknown)) => pending.add(unknown),
+                _ => pending.unknown.push("the tables in the bucket cannot be listed".to_owned()),
+            }
             for handle in self.committers() {
                 let entry = self.catalog.entry(handle.topic_id);
                 let policy = self.policy(handle.topic_id).or(entry.as_ref().map(|entry| entry.policy));

@@ -16,7 +16,7 @@ use chronik_replica::truncation::truncate_together;
 use chronik_runtime::wait::unless;
 use chronik_tier::restore::{self, InBucket, Rebuild, Saved, Survey, choose_in};
 use chronik_tier::{Lineage, PartitionId, RemoteSegment, SegmentState, Segments};
-use chronik_types::permit::{Deletion, Reason};
+use chronik_types::permit::{Deletion, Extent, Reason};
 use chronik_types::{LeaderEpoch, NodeId, Offset, PartitionIndex, SortedSet, TopicId};
 
 use super::catalogs::RECORDS_MAX;
@@ -38,7 +38,8 @@ pub(super) async fn run(tiering: Arc<Tiering>, context: Context) -> Result<Infal
             uncompared.filter_map(|(id, index)| tiering.replicas.partitions.get(*id, *index)).collect();
         let failure = tiering.compare_all(&partitions).await.err().filter(|it| !matches!(it, Failure::Stale));
         failures = if failure.is_some() { failures + 1 } else { 0 };
-        let remedy = "tiered partitions get no leader until the bucket can be read; see docs/operate/disaster-recovery.md";
+        let remedy = "tiered partitions get no leader until the bucket can be read and __remote_log_metadata takes writes; \
+                      if its replicas are lost, lower its min.insync.replicas";
         context.monitor.report("comparing", failure.map(|failure| Problem::new(failure, remedy)));
         if keys.is_empty() {
             return std::future::pending().await;
@@ -55,13 +56,14 @@ impl Tiering {
         }
         // An empty mount point would make every segment seem gone.
         self.confirm_store().await?;
-        let saved = self.load_saved().await?;
+        let (saved, shared) = self.load_saved().await?;
         let mut outcome = Ok(());
         for of_topic in partitions.chunk_by(|one, next| one.topic_id == next.topic_id) {
             let id = restore::Id(of_topic[0].topic_id);
             let starts = saved.partitions.get(&id).map(|starts| (id, starts.clone()));
             let of_saved = Saved { partitions: starts.into_iter().collect(), ..Saved::default() };
             let mut survey = Survey::new(&self.remote.bucket, true, of_saved);
+            survey.is_shared = shared.contains(&id.0);
             for partition in of_topic {
                 let key = (partition.topic_id, partition.name.partition);
                 let saved_start = saved.partition(key.0, key.1).map_or(Offset::ZERO, |it| Offset(it.start));
@@ -77,16 +79,20 @@ impl Tiering {
         outcome
     }
 
-    /// Returns what this cluster has saved, also under an earlier catalog.
-    async fn load_saved(&self) -> Result<Saved, Failure> {
+    /// Returns what this cluster has saved, also under an earlier catalog, and the topics that other clusters tier under
+    /// the same prefix. A mirror's topic has its source's id.
+    async fn load_saved(&self) -> Result<(Saved, SortedSet<TopicId>), Failure> {
         let own = format!("{}.", self.cluster.cluster_id);
         let mut all = Saved::default();
-        for (_, saved) in
-            restore::load(&self.remote.bucket).await?.into_iter().filter(|(name, _)| name.starts_with(&own))
-        {
-            all.merge(saved);
+        let mut shared = SortedSet::new();
+        for (name, saved) in restore::load(&self.remote.bucket).await? {
+            if name.starts_with(&own) {
+                all.merge(saved);
+            } else {
+                shared.extend(saved.topics.all.iter().filter(|(_, it)| it.is_tiered).map(|(id, _)| id.0));
+            }
         }
-        Ok(all)
+        Ok((all, shared))
     }
 
     async fn compare(
@@ -112,11 +118,10 @@ impl Tiering {
             _ => last.end > local.offset,
         };
         let last = chosen.last().filter(is_more_complete);
+        let trimmed = Arc::clone(partition);
+        let trim = move || trimmed.trim(Reason::LeaderStart, start).then(|| persist_starts(&[trimmed]));
+        self.cluster.run_maintenance(trim).await;
         if last.is_none() && start <= local.offset {
-            let partition = Arc::clone(partition);
-            let trim =
-                move || partition.trim(Reason::LeaderStart, start).then(|| persist_starts(&[partition]));
-            self.cluster.run_maintenance(trim).await;
             return Ok(());
         }
         // Segments are uploaded in order, so those before the first have expired.
@@ -197,30 +202,40 @@ impl Tiering {
 
 /// Returns what retention would delete of the remote segments, and those that the recovered metadata does not serve.
 pub(super) async fn pending_deletions(tiering: Arc<Tiering>) -> Pending {
-    let here = Arc::clone(&tiering);
-    let mut pending = tiering.cluster.run_maintenance(move || here.ask_catalog()).await;
     // The catalog may be as old as the metadata, or be set aside with the topics that it knows.
-    let saved = match unless(tiering.load_saved(), tiering.env().sleep(REVIEW_TIMEOUT)).await {
-        Some(Ok(saved)) => saved,
-        failed => {
-            let why = failed
-                .and_then(Result::err)
-                .map_or_else(|| "it does not answer".to_owned(), |it| it.to_string());
-            pending.unknown.push(format!("the bucket cannot be read: {why}"));
-            return pending;
-        }
+    let loaded = match unless(tiering.load_saved(), tiering.env().sleep(REVIEW_TIMEOUT)).await {
+        Some(loaded) => loaded.map_err(|failure| failure.to_string()),
+        None => Err("it does not answer".to_owned()),
     };
+    let failure = loaded.as_ref().err().map(|why| format!("the bucket cannot be read: {why}"));
+    let (saved, shared) = loaded.unwrap_or_default();
+    let here = Arc::clone(&tiering);
+    let ask = move || (here.ask_catalog(&saved), saved);
+    let (mut pending, saved) = tiering.cluster.run_maintenance(ask).await;
+    pending.unknown.extend(failure);
     let state = &tiering.cluster.image().state;
     for (id, topic) in saved.topics.all.iter().filter(|(_, topic)| topic.is_tiered) {
-        let reason = unserved(state, id.0, PartitionIndex(topic.partitions - 1));
-        pending.add(reason.map(|reason| Deletion::of_topic(reason, &topic.name.as_str().into(), id.0)));
+        let name = topic.name.as_str().into();
+        if shared.contains(&id.0) {
+            pending.unknown.push(format!(
+                "another cluster tiers {name} under the same prefix, so segments that the catalog lacks are not served"
+            ));
+        }
+        if let Some(reason) = unserved(state, id.0, PartitionIndex(0)) {
+            pending.add([Deletion::of_topic(reason, &name, id.0)]);
+            continue;
+        }
+        pending.add((1..topic.partitions).map(PartitionIndex).filter_map(|index| {
+            let all = Deletion::of_topic(unserved(state, id.0, index)?, &name, id.0);
+            Some(Deletion { extent: Extent::Offsets(index, Offset::ZERO..Offset::ZERO), ..all })
+        }));
     }
     pending
 }
 
 impl Tiering {
     /// Blocks.
-    fn ask_catalog(&self) -> Pending {
+    fn ask_catalog(&self, saved: &Saved) -> Pending {
         let mut pending = Pending::default();
         let image = self.cluster.image();
         let mut unloaded = SortedSet::new();
@@ -231,16 +246,26 @@ impl Tiering {
                 let bound = if topic.schedule.is_some() { log.retained_from() } else { log.end_offset() };
                 Some((
                     log.start_offset(),
+                    log.local_start_offset(),
                     self.plan_expiry(&id, topic, log, (bound, self.cluster.clocks.date(self.env())))?.starts,
                 ))
             };
             if !topic.remote_storage {
                 continue;
             }
-            let Some((start, [(_, deleted), by_size, by_time])) = partition.with_log(expire).flatten() else {
+            let Some((start, local_start, [(_, deleted), by_size, by_time])) =
+                partition.with_log(expire).flatten()
+            else {
                 unloaded.insert(id.topic.clone());
                 continue;
             };
+            // While the recovered metadata did not tier the topic, its log began at the local records.
+            let first = self.remote.with(id.topic_id, id.index, |all| Some(all.finished().next()?.start));
+            let saved_start = saved.partition(id.topic_id, id.index).map(|it| Offset(it.start));
+            let is_known = saved.topics.all.get(&restore::Id(id.topic_id)).is_some_and(|it| it.is_tiered);
+            let from = saved_start.or(first.flatten()).or(is_known.then_some(Offset::ZERO));
+            let skipped = from.filter(|from| *from < start && start == local_start);
+            pending.add(skipped.map(|from| partition.deletion(Reason::NotTiered, from..start)));
             let raised = [by_size, by_time].into_iter().filter(|(_, to)| *to > deleted);
             pending.add(raised.map(|(reason, to)| partition.deletion(reason, start..to)));
         }

@@ -6,7 +6,7 @@ use anyhow::Result;
 use chronik_admin::deletions::{self, Deleted, Extent};
 use chronik_admin::records::{Position, fetch};
 use chronik_admin::view::{Cell, View};
-use chronik_admin::{At, Client, Isolation, Topic, by_topic, note};
+use chronik_admin::{At, Client, Error, Isolation, Topic, by_topic, note};
 use chronik_types::Offset;
 use serde_json::json;
 
@@ -43,7 +43,10 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         note!("warning: {error}");
     }
     let is_wanted = |index: i32| arguments.partition.is_none_or(|wanted| wanted == index);
-    let topic = client.existing_topics(&[&arguments.topic])?.pop();
+    let topic = match client.existing_topics(&[&arguments.topic]) {
+        Err(Error::MissingTopic { .. }) if !history.is_empty() => None,
+        found => found?.pop(),
+    };
     let mut fates = Vec::new();
     if let Some((topic, offset)) = topic.as_ref().zip(arguments.offset) {
         for index in topic.partitions.iter().map(|one| one.index).filter(|index| is_wanted(*index)) {

@@ -657,7 +657,8 @@ impl<C: Coordinator> Serving<C> {
 }
 
 fn at<'a, B: Broker + ?Sized>(broker: &B, image: &'a MetadataImage) -> EventContext<'a> {
-    let (clocks, env) = (broker.clocks(), &**broker.env());
+    let clocks = broker.clocks();
+    let env = &**broker.env();
     EventContext {
         date: clocks.date(env),
         expiry_time: clocks.expiry_time(env),

@@ -338,7 +338,8 @@ mod tests {
         let [leader, from, to] = [1, 2, 3].map(NodeId);
         let mut state = ClusterState::default();
         state.apply(&Change::new(TopicRecord { name: "t".into(), topic_id, ..Default::default() }));
-        let (replicas, isr) = (vec![leader, from, to], vec![leader, from]);
+        let replicas = vec![leader, from, to];
+        let isr = vec![leader, from];
         state.apply(&Change::new(PartitionRecord {
             topic_id,
             partition_id: key.1,

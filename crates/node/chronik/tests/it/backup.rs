@@ -70,7 +70,7 @@ fn a_recovery_serves_the_bucket_and_deletes_only_what_is_asked_or_confirmed() {
 
     // Retention does not run in this node, so the backup has records that have expired by its settings.
     let node = Node::start(&data, &[&store, quick[0], "log.retention.check.interval.ms=3600000"]);
-    run(&node, "topic create tiered -p 1 -c remote.storage.enable=true -c segment.ms=100");
+    run(&node, "topic create tiered -p 1 -c remote.storage.enable=true -c local.retention.ms=1");
     run(&node, "topic create expired shortened -p 1 -c retention.ms=2");
     for topic in ["expired", "shortened"] {
         node.run(&["produce", topic], "old\n");
@@ -102,4 +102,6 @@ fn a_recovery_serves_the_bucket_and_deletes_only_what_is_asked_or_confirmed() {
     let node = Node::start(&backup, &settings);
     assert!(run(&node, "why expired").contains("retention.ms"));
     assert!(records(&node, "tiered").starts_with("first\nsecond\n"));
+    run(&node, "topic delete tiered --purge --execute");
+    wait_until("the deletion is known", || node.try_run(&["why", "tiered"], "").status.success());
 }

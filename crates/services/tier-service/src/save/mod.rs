@@ -124,6 +124,12 @@ impl Saver {
                 SavedPartition::new(offsets.log_start, restored.map(|segment| &**segment))
             };
             let Some(known) = tiering.remote.with(topic_id, index, describe) else { return Next::Again };
+            // A start beyond the end is that of a log that has since been lost, and would delete this one's records.
+            let saved = self.saved.partitions.get_mut(&Id(topic_id)).and_then(|all| all.get_mut(&index.0));
+            if let Some(saved) = saved.filter(|saved| saved.start > offsets.log_end.0) {
+                saved.start = offsets.log_start.0;
+                self.has_changed = true;
+            }
             self.has_changed |= self.saved.merge_partition(topic_id, index, known);
             Next::Idle
         });

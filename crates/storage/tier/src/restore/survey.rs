@@ -24,6 +24,8 @@ pub struct Survey<'a> {
     /// By prefix, and by name if `is_by_topic`: an undeleted topic has objects under its former name.
     listings: SortedMap<(Arc<str>, Option<String>), ByPartition>,
     saved: Saved,
+    /// Whether another cluster has the same topics under this prefix. Objects that the catalog lacks may then be its.
+    pub is_shared: bool,
     /// Why segments were left out. One that is needed shows as a hole.
     pub damaged: Vec<Error>,
 }
@@ -39,7 +41,14 @@ pub struct InBucket {
 impl<'a> Survey<'a> {
     /// `saved` names the topics from which partitions were restored.
     pub fn new(bucket: &'a Bucket, is_by_topic: bool, saved: Saved) -> Self {
-        Survey { bucket, is_by_topic, listings: SortedMap::new(), saved, damaged: Vec::new() }
+        Survey {
+            bucket,
+            is_by_topic,
+            listings: SortedMap::new(),
+            saved,
+            is_shared: false,
+            damaged: Vec::new(),
+        }
     }
 
     /// Uses a listing of the bucket's own prefix, for one topic or for all, that the caller has already.
@@ -64,7 +73,7 @@ impl<'a> Survey<'a> {
         let bucket = self.bucket;
         let mut gone: SortedSet<SegmentId> = known.iter().map(|segment| segment.id).collect();
         let mut own = self.listed(bucket, topic, (*topic_id, *index)).await?;
-        own.retain(|listed| !gone.remove(&listed.id));
+        own.retain(|listed| !gone.remove(&listed.id) && !self.is_shared);
         let mut unknown = self.describe(bucket, &own).await?;
         let finished = known.iter().filter(|one| one.state == SegmentState::CopyFinished);
         self.saved.merge_partition(*topic_id, *index, SavedPartition::new(start, finished));

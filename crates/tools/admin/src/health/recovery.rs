@@ -9,14 +9,20 @@ use crate::text::{counted, joined};
 
 pub(super) fn check(client: &mut Client, broker: NodeId) -> Option<Finding> {
     let recovery = client.ask(Some(broker), "the recovery", &DescribeRecovery {}).ok()??;
+    let waiting = counted(recovery.waiting_partitions, "partition");
     if !recovery.missing_brokers.is_empty() {
         let ids = joined(&recovery.missing_brokers, ",");
-        let waiting = counted(recovery.waiting_partitions, "partition");
         return Some(Finding::wrong(
             "recovery",
             format!("the quorum was recovered, and the election of {waiting} waits for these brokers: {ids}"),
             format!("start them; if they are lost, run `chronik cluster review-recovery --without {ids}`"),
         ));
+    }
+    if recovery.waiting_partitions > 0 {
+        let text = format!("the quorum was recovered, and the logs of {waiting} are yet to be compared");
+        let remedy =
+            "if this lasts, first mend the problems of logs and tasks below: an unclean election does not";
+        return Some(Finding::wrong("recovery", text, remedy));
     }
     (!recovery.is_confirmed).then(|| {
         Finding::warning(

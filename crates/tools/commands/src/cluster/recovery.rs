@@ -12,8 +12,8 @@ use crate::Printer;
 use crate::options::connect::Connect;
 use crate::terminal::confirm::confirm;
 
-const REMEDIES: &str = "To keep something, first change its setting again, stop its mirror, commit its offsets, or save its \
-                        remote records with `chronik tier cat`.";
+const REMEDIES: &str = "To keep something, first change its retention or cleanup policy, stop its mirror, commit its \
+                        offsets, or switch its table on. Save what is only in the bucket with `chronik tier cat`.";
 
 #[derive(clap::Args)]
 pub struct Arguments {

@@ -72,7 +72,9 @@ fn read_schedule(one: &Truncated) -> Result<Saved> {
         Ok(())
     })?;
     if let count @ 1.. = saved.delivered_count() {
-        let (topic, partition, count) = (&one.topic, one.partition, counted(count, "record"));
+        let topic = &one.topic;
+        let partition = one.partition;
+        let count = counted(count, "record");
         note!(
             "{topic}-{partition}: left out as delivered: {count} that had become due; `--print` shows them"
         );

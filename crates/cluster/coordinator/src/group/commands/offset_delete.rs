@@ -132,6 +132,19 @@ impl<T> GroupShard<T> {
         self.write_many(changes);
     }
 
+    /// Gives back the offsets that were set aside for topics whose deletion a recovery of the quorum has undone.
+    pub(in crate::group) fn return_kept_offsets(&mut self, view: &dyn View) {
+        let returned = self.state().kept.iter().filter_map(|(key, value)| {
+            let topic = view.topic_by_id(value.topic_id)?.name;
+            let own = self.state().offsets(&key.group).and_then(|all| all.get(&topic, key.partition));
+            let is_missing = own.is_none_or(|own| ![value.topic_id, TopicId::ZERO].contains(&own.topic_id));
+            let back = Change::Offset(OffsetKey { topic, ..key.clone() }, Some(value.clone()));
+            Some(is_missing.then_some(back).into_iter().chain([Change::Offset(key.clone(), None)]))
+        });
+        let changes = returned.flatten().collect();
+        self.write_many(changes);
+    }
+
     /// Visits about [`TICK_WORK_MAX`] offsets of deleted topics, or other topics of the groups.
     pub(in crate::group) fn continue_topic_deletions(&mut self) {
         let mut work = 0;

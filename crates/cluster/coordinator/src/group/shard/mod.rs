@@ -106,6 +106,7 @@ impl<T> GroupShard<T> {
 
     fn load(&mut self, at: &EventContext<'_>) {
         self.schedule_expiry(at);
+        self.return_kept_offsets(at.view);
         let state = self.state();
         let modern = state.modern_groups().into_iter().map(|(name, _)| name);
         let names: SortedSet<Name> = state.classic.keys().chain(modern).cloned().collect();

@@ -120,6 +120,20 @@ fn offsets_go_with_their_topic_but_not_with_one_that_had_its_name() {
 }
 
 #[test]
+fn offsets_that_were_set_aside_return_with_their_topic() {
+    let mut world = World::new(GroupConfig::default());
+    let id = TopicId(Uuid::from_u128(1));
+    world.cluster.kept = Some(id);
+    world.ask(GroupRequest::OffsetCommit(commit("g", -1, "", 43)));
+    let before = fetched(&mut world, "g");
+    world.with(|shard, at| shard.topics_deleted(at.view, &[(id, "a".into())]));
+    world.settle();
+    world.fail_over();
+    world.settle();
+    assert_eq!(fetched(&mut world, "g"), before);
+}
+
+#[test]
 fn offsets_in_a_kept_topic_are_set_aside_until_it_is_no_longer_kept() {
     let mut world = World::new(GroupConfig::default());
     let id = TopicId(Uuid::from_u128(1));
