@@ -122,7 +122,7 @@ fn offsets_go_with_their_topic_but_not_with_one_that_had_its_name() {
 #[test]
 fn offsets_that_were_set_aside_return_with_their_topic() {
     let mut world = World::new(GroupConfig::default());
-    let id = TopicId(Uuid::from_u128(1));
+    let id = world.cluster.create("a", 1);
     world.cluster.kept = Some(id);
     world.ask(GroupRequest::OffsetCommit(commit("g", -1, "", 43)));
     let before = fetched(&mut world, "g");
