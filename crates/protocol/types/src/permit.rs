@@ -67,16 +67,18 @@ reasons! {
     DiskFull = "disk_full", Necessity, loss: true, "the disk needed the space of the deleted topic";
     CopiedAgain = "copied_again", Necessity, loss: false, "the replica is replaced by a newer copy";
     Damaged = "damaged", Necessity, loss: false, "the log cannot be read, and is repaired";
+    Begun = "begun", Necessity, loss: false, "the catalog of remote segments has recorded their deletion";
     OwnLog = "own_log", Necessity, loss: false, "the metadata log follows its leader and its snapshots";
 
     RetentionTime = "retention_time", Metadata, loss: true, "retention.ms";
     RetentionSize = "retention_size", Metadata, loss: true, "retention.bytes";
     Compaction = "compaction", Metadata, loss: true, "compaction, which keeps the last record of each key";
-    MirrorStart = "mirror_start", Metadata, loss: true, "the mirror's source has deleted them";
+    MirrorStart = "mirror_start", Metadata, loss: true, "the mirror's source has deleted them, or the copy began later";
     MirrorDiverged = "mirror_diverged", Metadata, loss: true, "the mirror's source has other records there";
     MirrorOffsets = "mirror_offsets", Metadata, loss: true, "the mirror's source has no such offsets";
     OffsetRetention = "offset_retention", Metadata, loss: true, "offsets.retention.minutes";
     TableRetention = "table_retention", Metadata, loss: true, "chronik.table.retention.ms";
+    TableDiverged = "table_diverged", Metadata, loss: true, "an upsert table follows its topic, which has lost records";
     KeptTime = "kept_time", Metadata, loss: true, "chronik.topic.undelete.ms";
     KeptSize = "kept_size", Metadata, loss: true, "chronik.topic.undelete.bytes";
     UnknownTopic = "unknown_topic", Metadata, loss: true, "the metadata has no such topic or partition";
@@ -189,7 +191,7 @@ mod tests {
     #[test]
     fn unconfirmed_metadata_permits_only_requests_and_necessities() {
         let always = "delete_records topic_deleted keeping_ended offsets_deleted tiering_disabled table_dropped \
-                      rows_erased diverged leader_start disk_full copied_again damaged own_log";
+                      rows_erased diverged leader_start disk_full copied_again damaged begun own_log";
         assert_eq!(permitted(Trust::default()), always);
         let shortened = Trust::only([Reason::RetentionSize].into_iter());
         assert_eq!(permitted(shortened), format!("{always} retention_size"));

@@ -304,6 +304,12 @@ impl<'a> Committer<'a> {
         if !due.is_empty() {
             let round =
                 tables.ingest(handle, (&self.table, config), &self.cache, (progress, None), due).await?;
+            let lost = round.progress.diverged_offsets - self.progress.diverged_offsets;
+            if lost > 0 && self.table.mode == TableMode::Upsert {
+                tables
+                    .permit(Reason::TableDiverged, &self.entry, Extent::Rows(lost))
+                    .ok_or(Failure::Ahead)?;
+            }
             if self.machine.is_merging() && !round.change.removed.is_empty() {
                 self.abandon_merge();
             }

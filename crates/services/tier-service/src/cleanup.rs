@@ -32,6 +32,8 @@ struct Cleanup {
     /// The topics in them, each with whether its segments were wanted at `checked`.
     topics: SortedMap<TopicId, bool>,
     checked: Offset,
+    /// The topics that this broker has seen go, until their segments have.
+    deleted: SortedSet<TopicId>,
     /// The partitions that may have something to delete.
     pending: SortedSet<Key>,
     /// The segments whose deletion has begun, each with the elapsed time at which that was noticed.
@@ -84,7 +86,9 @@ impl Cleanup {
                 }
                 must_scan |= std::mem::replace(was_wanted, is_wanted) && !is_wanted;
             }
-            self.topics.retain(|id, _| image.state.topic(*id).is_some() || image.state.is_kept(*id));
+            let is_gone = |id: &TopicId| image.state.topic(*id).is_none() && !image.state.is_kept(*id);
+            self.deleted.extend(self.topics.keys().copied().filter(is_gone));
+            self.topics.retain(|id, _| !is_gone(id));
         }
         let known = std::mem::take(&mut self.catalogs);
         let metadata = image.state.topic_named(METADATA_TOPIC);
@@ -101,7 +105,9 @@ impl Cleanup {
         }
         for (topic_id, index) in changed {
             let at = tiering.remote.place(topic_id, index);
-            self.topics.entry(topic_id).or_insert_with(|| tiering.is_wanted(&image, topic_id));
+            if image.state.topic(topic_id).is_some() || image.state.is_kept(topic_id) {
+                self.topics.entry(topic_id).or_insert_with(|| tiering.is_wanted(&image, topic_id));
+            }
             if self.catalogs.get(&at) == Some(&true) {
                 self.pending.insert((topic_id, index));
             }
@@ -112,13 +118,16 @@ impl Cleanup {
         self.pending.retain(|&(topic_id, index)| {
             self.catalogs.get(&tiering.remote.place(topic_id, index)) == Some(&true)
         });
+        self.deleted.retain(|id| {
+            self.pending.range((*id, PartitionIndex(0))..).next().is_some_and(|key| key.0 == *id)
+        });
     }
 
     /// Does some of the pending work. Returns whether there may be more to do at once.
     async fn round(&mut self, tiering: &Tiering) -> Result<bool, Failure> {
         let condemned = self.condemn_unwanted(tiering).await;
         let permitted = |(segment, metrics): (Arc<RemoteSegment>, _)| {
-            Some((tiering.permit(Reason::Obsolete, &segment)?, segment, metrics))
+            Some((tiering.permit(Reason::Begun, &segment)?, segment, metrics))
         };
         let due: Vec<_> = self.due(tiering).into_iter().filter_map(permitted).collect();
         let is_full = due.len() == ROUND_MAX;
@@ -190,10 +199,13 @@ impl Cleanup {
             let image = tiering.cluster.current_image().await;
             let image = image.map_err(|code| Failure::Other(format!("the controller answers {code}")))?;
             let id = segments[0].partition.topic_id;
-            let reason =
-                if image.state.topic(id).is_some() { Reason::NotTiered } else { Reason::UnknownTopic };
-            if !tiering.is_wanted(&image, id) && !tiering.delete(reason, &segments).await? {
-                break;
+            let reason = match image.state.topic(id) {
+                Some(_) => Reason::NotTiered,
+                None if self.deleted.contains(&id) => Reason::KeepingEnded,
+                None => Reason::UnknownTopic,
+            };
+            if !tiering.is_wanted(&image, id) {
+                tiering.delete(reason, &segments).await?;
             }
         }
         Ok(())

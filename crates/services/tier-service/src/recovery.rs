@@ -261,9 +261,9 @@ impl Tiering {
             };
             // While the recovered metadata did not tier the topic, its log began at the local records.
             let first = self.remote.with(id.topic_id, id.index, |all| Some(all.finished().next()?.start));
-            let saved_start = saved.partition(id.topic_id, id.index).map(|it| Offset(it.start));
-            let is_known = saved.topics.all.get(&restore::Id(id.topic_id)).is_some_and(|it| it.is_tiered);
-            let from = saved_start.or(first.flatten()).or(is_known.then_some(Offset::ZERO));
+            let saved_start =
+                saved.partition(id.topic_id, id.index).map_or(Offset::ZERO, |it| Offset(it.start));
+            let from = first.flatten().map(|first| first.max(saved_start));
             let skipped = from.filter(|from| *from < start && start == local_start);
             pending.add(skipped.map(|from| partition.deletion(Reason::NotTiered, from..start)));
             let raised = [by_size, by_time].into_iter().filter(|(_, to)| *to > deleted);

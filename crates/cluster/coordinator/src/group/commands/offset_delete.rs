@@ -132,8 +132,9 @@ impl<T> GroupShard<T> {
         self.write_many(changes);
     }
 
-    /// Gives back the offsets that were set aside for topics whose deletion a recovery of the quorum has undone.
-    pub(in crate::group) fn return_kept_offsets(&mut self, view: &dyn View) {
+    /// Makes up for what has happened to topics without a coordinator. It sets aside the offsets of those that are now
+    /// kept, and gives back the offsets of those whose deletion a recovery of the quorum has undone.
+    pub(in crate::group) fn follow_kept_topics(&mut self, view: &dyn View) {
         let returned = self.state().kept.iter().filter_map(|(key, value)| {
             let topic = view.topic_by_id(value.topic_id)?.name;
             let own = self.state().offsets(&key.group).and_then(|all| all.get(&topic, key.partition));
@@ -143,6 +144,12 @@ impl<T> GroupShard<T> {
         });
         let changes = returned.flatten().collect();
         self.write_many(changes);
+        let all = self.state().offsets.values().flat_map(|offsets| offsets.iter());
+        let topics: SortedSet<_> = all.map(|(topic, _, value)| (value.topic_id, topic)).collect();
+        let kept =
+            topics.into_iter().filter(|(id, _)| view.topic_by_id(*id).is_none() && view.may_return(*id));
+        let kept: Vec<_> = kept.map(|(id, topic)| (id, topic.clone())).collect();
+        self.topics_deleted(view, &kept);
     }
 
     /// Visits about [`TICK_WORK_MAX`] offsets of deleted topics, or other topics of the groups.

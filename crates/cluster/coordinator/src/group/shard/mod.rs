@@ -106,13 +106,13 @@ impl<T> GroupShard<T> {
 
     fn load(&mut self, at: &EventContext<'_>) {
         self.schedule_expiry(at);
-        self.return_kept_offsets(at.view);
         let state = self.state();
         let modern = state.modern_groups().into_iter().map(|(name, _)| name);
         let names: SortedSet<Name> = state.classic.keys().chain(modern).cloned().collect();
         for name in &names {
             self.load_group(at, name);
         }
+        self.follow_kept_topics(at.view);
     }
 
     /// Loads the groups that are no longer `suspended`.

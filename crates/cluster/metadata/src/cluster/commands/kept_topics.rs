@@ -5,7 +5,7 @@
 use chronik_config::stored::{self, PastCompaction, Stored};
 use chronik_config::{Footprint, Grant, KeptTopic, TopicPolicy, UndeleteConfig};
 use chronik_types::permit::{Deletion, Permit, Reason};
-use chronik_types::{ErrorCode, SortedMap, TopicId};
+use chronik_types::{ErrorCode, Millis, SortedMap, TopicId};
 
 use super::alter_configs::{VALUE_MAX, record};
 use super::{
@@ -100,7 +100,10 @@ pub(super) fn keep<'a>(context: &Context<'_>, names: impl Iterator<Item = &'a Na
     }
     // Otherwise a team could fill the bucket and the room for kept logs by deleting its topics again and again.
     let rules = TopicPolicy::resolve(&layers);
-    let is_used_up = rules.used_up_by(state.kept_ids().filter_map(|id| state.kept_topic(id)).map(|kept| {
+    let all: Vec<_> = state.kept_ids().filter_map(|id| state.kept_topic(id)).collect();
+    // Brokers give earlier deletions their room first, so the order must not depend on a clock.
+    let deleted_at = all.iter().map(|kept| Millis(kept.deleted_at.0 + 1)).fold(context.at.now, Millis::max);
+    let is_used_up = rules.used_up_by(all.into_iter().map(|kept| {
         let replicas = kept.partitions as u64 * kept.replication_factor as u64;
         (kept.name, Footprint { replicas, ..Footprint::default() }.with_settings(&kept.settings, &layers))
     }));
@@ -110,7 +113,7 @@ pub(super) fn keep<'a>(context: &Context<'_>, names: impl Iterator<Item = &'a Na
         .filter_map(|name| state.topic_named(name))
         .filter(|topic| topic.partitions.len() as i64 <= PARTITIONS_MAX)
         .filter_map(|topic| {
-            let kept = describe(context, topic)?;
+            let kept = describe(context, topic, deleted_at)?;
             let encode = |kept: &KeptTopic| Some(kept.encode()).filter(|value| value.len() <= VALUE_MAX);
             let value = encode(&kept).or_else(|| encode(&KeptTopic { complete: Vec::new(), ..kept }))?;
             Some(record(&ConfigResource::all_brokers(), &KeptTopic::key(topic.id), Some(value.into())))
@@ -123,7 +126,7 @@ pub(super) fn keep<'a>(context: &Context<'_>, names: impl Iterator<Item = &'a Na
         .collect()
 }
 
-fn describe(context: &Context<'_>, topic: &Topic) -> Option<KeptTopic> {
+fn describe(context: &Context<'_>, topic: &Topic, deleted_at: Millis) -> Option<KeptTopic> {
     let overrides = context.state.config(&ConfigResource::topic(topic.name.clone())).into_iter().flatten();
     let is_setting =
         |key: &str| !stored::is_key(key) && !Grant::is_key(key) && !key.ends_with(".throttled.replicas");
@@ -139,7 +142,6 @@ fn describe(context: &Context<'_>, topic: &Topic) -> Option<KeptTopic> {
         one.replicas.iter().copied().filter(|id| one.isr.contains(id) || one.is_complete(*id)).collect()
     };
     let factors = topic.partitions.values().map(|one| one.replicas.len() - one.rare.adding_replicas.len());
-    let deleted_at = context.at.now;
     let layers = configuration::layers(context);
     Some(KeptTopic {
         name: topic.name.to_string(),
