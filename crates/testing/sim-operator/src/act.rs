@@ -63,6 +63,7 @@ impl Operator {
         self.coverage.refused += u64::from(!self.act(line)?);
         if let Ok(topics) = self.client.all_topics() {
             self.topics = topics;
+            self.note_holders(!self.round.has_faults && !self.round.has_outage && !self.round.gives_up_replicas);
         }
         self.read_tables();
         self.note_excuses();
@@ -102,7 +103,10 @@ impl Operator {
                 let is_outside = name.starts_with("store-") || name == "cut-off";
                 self.round.has_outage |= !is_outside;
                 self.round.loses_unsynced |= !is_outside && !DELAYS.contains(&name);
-                self.round.faulty_disks.extend(name.starts_with("disk-").then_some(node));
+                if name.starts_with("disk-") {
+                    self.round.faulty_disks.insert(node);
+                    self.forget_holder(node);
+                }
                 match name {
                     "clock" => self.excuses.give(Excuse::Jump, ALL, &line),
                     "disk-full" => self.excuses.give(Excuse::Outrun, ALL, &line),
@@ -287,7 +291,7 @@ impl Operator {
                 if self.excuses.covers(Excuse::Lose, topic, 0) {
                     self.excuses.give(Excuse::Revive, topic, word);
                 }
-                self.excuses.give(Excuse::Lose, topic, word);
+                self.excuses.lose_unreplicated(topic, word);
             }
             ["move-replica", topic, ..] if outcome.result.is_ok() => {
                 self.ledger.lock().meet(topic, crate::ledger::Feature::Disks);
@@ -385,7 +389,7 @@ impl Operator {
                     self.excuses.trim(topic, partition, start);
                 }
             }
-            None => self.excuses.give(Excuse::Expire, topic, "tiering is switched off"),
+            None => self.excuses.give_at_age(Excuse::Expire, topic, 0, "tiering is switched off"),
         }
     }
 
@@ -459,12 +463,13 @@ impl Operator {
         });
         if let Some(dependent) = &dependent {
             let ids = self.site.wipe(node, first);
+            self.forget_holder(node);
             if !dependent.is_empty() {
                 self.lost_dirs.entry(node).or_default().extend(ids);
                 self.round.gives_up_replicas = true;
             }
             for topic in dependent {
-                self.excuses.give(Excuse::Lose, topic, "the disk with the only copy is replaced");
+                self.excuses.lose_unreplicated(topic, "the disk with the only copy is replaced");
             }
         }
         self.at_node(node, "start", &[]).map(|_| dependent.is_some())

@@ -95,6 +95,10 @@ pub struct Coverage {
     /// The records that each kind of excuse has concerned, and those that none has.
     pub(crate) excused: SortedMap<Excuse, u64>,
     pub(crate) unexcused: u64,
+    /// The records that nothing has allowed to leave their topic.
+    pub(crate) must_stay: u64,
+    /// The records whose topic, table and groups have had no excuse, also for other records.
+    pub(crate) far_from_excuses: u64,
     /// The records of copies that were compared with their sources.
     pub(crate) copied: u64,
     pub(crate) cutovers: u64,
@@ -134,6 +138,8 @@ impl Coverage {
             *self.excused.entry(*excuse).or_default() += count;
         }
         self.unexcused += other.unexcused;
+        self.must_stay += other.must_stay;
+        self.far_from_excuses += other.far_from_excuses;
         self.keys.extend(&other.keys);
         self.apis.extend(&other.apis);
         self.pairs.extend(&other.pairs);
@@ -226,9 +232,12 @@ impl fmt::Display for Coverage {
         let excused = self.excused.iter().map(|(excuse, count)| format!("{excuse:?} {}%", percent(*count)));
         write!(
             f,
-            ", {}% without an excuse of any kind ({})",
+            ", {}% had to stay in their topic, {}% without an excuse of any kind ({}), \
+             {}% without one for anything in their topic, table or groups",
+            percent(self.must_stay),
             percent(self.unexcused),
-            joined(excused, ", ")
+            joined(excused, ", "),
+            percent(self.far_from_excuses)
         )?;
         self.by_libraries.iter().try_for_each(|(kind, count)| write!(f, ", {kind} {count} records"))
     }

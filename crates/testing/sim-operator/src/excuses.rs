@@ -1,7 +1,8 @@
 //! What the operator's own words allow. Without an excuse, whatever was acknowledged must stay as it is.
 //!
-//! An excuse names single records, or those of one topic or group up to the end of the round in which it is given. The
-//! history of a run has each excuse with the word that allows it.
+//! An excuse names single records, or those of one topic or group up to the end of the round in which it is given. Of a
+//! topic's records, retention then concerns only those that are old enough, and an unclean election only those that a
+//! replica may have lacked. The history of a run has each excuse with the word that allows it.
 
 use chronik_metadata::cluster::{REMOTE_LOG_METADATA_TOPIC, TABLES_TOPIC};
 use chronik_types::{SortedMap, SortedSet};
@@ -21,6 +22,8 @@ pub(crate) const TABLES: &str = TABLES_TOPIC;
 pub(crate) enum Excuse {
     /// The topic's oldest records may be gone.
     Expire,
+    /// The records below an offset may be gone. It is given by [`Excuses::trim`].
+    Trim,
     /// A record may be gone if a later one has its key, and so may a tombstone.
     Compact,
     /// Any record may be gone: an unclean election, a lost only copy, or a fault while syncs were relaxed.
@@ -72,6 +75,12 @@ pub(crate) struct Excuses {
     /// The current round.
     pub(crate) round: u32,
     last: SortedMap<(Excuse, String), u32>,
+    /// The last round in which a topic may have lost even the records that all its replicas had.
+    total_losses: SortedMap<String, u32>,
+    /// The shortest time for which each topic has kept records (`Expire`) or tombstones (`Compact`) in this round.
+    lifetimes_ms: SortedMap<(Excuse, String), i64>,
+    /// The time up to which those were sent that have outlived it, in any round.
+    horizons_ms: SortedMap<(Excuse, String), i64>,
     /// The offset below which a partition's records may be gone.
     floors: SortedMap<(String, i32), i64>,
     /// The lines for the history, about the excuses that are new.
@@ -81,6 +90,43 @@ pub(crate) struct Excuses {
 impl Excuses {
     /// Gives an excuse for a topic or a group, which the operator's `word` or a fault allows.
     pub(crate) fn give(&mut self, excuse: Excuse, subject: &str, word: &str) {
+        if excuse == Excuse::Lose {
+            self.total_losses.insert(subject.to_owned(), self.round);
+        }
+        self.note(excuse, subject, word);
+    }
+
+    /// Lets a topic lose the records that one of its replicas may lack.
+    pub(crate) fn lose_unreplicated(&mut self, topic: &str, word: &str) {
+        self.note(Excuse::Lose, topic, word);
+    }
+
+    /// Lets a topic remove its records (`Expire`) or tombstones (`Compact`) at an age, until the end of this round.
+    pub(crate) fn give_at_age(&mut self, excuse: Excuse, topic: &str, age_ms: i64, word: &str) {
+        let lifetime_ms = self.lifetimes_ms.entry((excuse, topic.to_owned())).or_insert(age_ms);
+        *lifetime_ms = age_ms.min(*lifetime_ms);
+        self.note(excuse, topic, word);
+    }
+
+    /// Lets the records age. No clock is ahead of `now_ms`.
+    pub(crate) fn advance(&mut self, now_ms: i64) {
+        for (key, lifetime_ms) in &self.lifetimes_ms {
+            let horizon_ms = self.horizons_ms.entry(key.clone()).or_default();
+            *horizon_ms = now_ms.saturating_sub(*lifetime_ms).max(*horizon_ms);
+        }
+    }
+
+    pub(crate) fn begin_round(&mut self, round: u32) {
+        self.round = round;
+        self.lifetimes_ms.clear();
+    }
+
+    /// Whether what was sent at `sent_ms` may have reached the age that [`Excuses::give_at_age`] has named.
+    pub(crate) fn has_aged(&self, excuse: Excuse, topic: &str, sent_ms: i64) -> bool {
+        self.horizons_ms.get(&(excuse, topic.to_owned())).is_some_and(|horizon_ms| sent_ms <= *horizon_ms)
+    }
+
+    fn note(&mut self, excuse: Excuse, subject: &str, word: &str) {
         if self.last.insert((excuse, subject.to_owned()), self.round) != Some(self.round) {
             self.notes.push(format!("excuse: {excuse:?} for {subject} up to round {}: {word}", self.round));
         }
@@ -102,13 +148,20 @@ impl Excuses {
         }
     }
 
-    /// Whether the excuse was given for a record, or for its topic.
+    /// Whether the excuse was given for a record, or for its topic and concerns it.
     pub(crate) fn allows(&self, excuse: Excuse, record: &Sent) -> bool {
-        let applies = excuse != Excuse::Repeat || !record.is_sent_once;
+        let is_total = |topic| self.total_losses.get(topic).is_some_and(|last| *last >= record.round);
+        let applies = match excuse {
+            Excuse::Repeat => !record.is_sent_once,
+            Excuse::Expire => self.has_aged(excuse, &record.topic, record.sent_ms),
+            Excuse::Lose => record.holders.is_empty() || is_total(&*record.topic) || is_total(ALL),
+            _ => true,
+        };
         record.excuses.contains(&excuse) || applies && self.covers(excuse, &record.topic, record.round)
     }
 
-    /// Returns every kind of excuse that was given for a record, its topic or table, or one of these groups.
+    /// Returns every kind of excuse that was given for a record, its topic or table, or one of these groups, whether or
+    /// not it concerns that record.
     pub(crate) fn kinds_for(&self, record: &Sent, groups: &[String]) -> SortedSet<Excuse> {
         let concerns = |subject: &String| {
             subject == ALL || subject.split(' ').next() == Some(&*record.topic) || groups.contains(subject)

@@ -53,6 +53,10 @@ pub(crate) struct Sent {
     pub(crate) key: Vec<u8>,
     pub(crate) value: Option<Vec<u8>>,
     pub(crate) round: u32,
+    /// By the producer's clock. It is zero in a record for a schedule.
+    pub(crate) sent_ms: i64,
+    /// The replicas of its partition, if each of them is known to have it.
+    pub(crate) holders: Vec<i32>,
     /// Known once the record was acknowledged or read.
     pub(crate) offset: Option<i64>,
     /// Its index in [`Ledger::transactions`].

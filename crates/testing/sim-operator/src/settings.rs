@@ -103,6 +103,16 @@ impl Settings {
         levels.any(|level| self.values(level, key).into_iter().flatten().any(is_so))
     }
 
+    /// Returns the lowest number that a topic may have had as a limit. `keys` are the topic's key, and the broker's.
+    pub(crate) fn least(&self, topic: &str, keys: [&str; 2]) -> Option<i64> {
+        let own = self.values(&Level::Topic(topic.to_owned()), keys[0]);
+        let levels = self.checked.keys().chain(self.asked.keys()).filter(|level| {
+            own.contains(&None) && matches!(level, Level::Broker(_) | Level::Cluster | Level::File(_))
+        });
+        let values = levels.flat_map(|level| self.values(level, keys[1])).chain(own.iter().copied());
+        values.filter_map(|value| value?.parse().ok()).filter(|limit| *limit >= 0).min()
+    }
+
     /// Whether a topic may have had such a value. `keys` are the topic's key, and the broker's.
     pub(crate) fn may(&self, topic: &str, keys: [&str; 2], is_so: fn(&str) -> bool) -> bool {
         let own = self.values(&Level::Topic(topic.to_owned()), keys[0]);

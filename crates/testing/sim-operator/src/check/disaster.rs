@@ -52,6 +52,7 @@ impl Operator {
         let mut ledger = self.ledger.lock();
         let Ledger { records, scheduled, .. } = &mut *ledger;
         for record in records.iter_mut().chain(scheduled.iter_mut().map(|it| &mut it.sent)) {
+            record.holders.clear();
             let last = uploaded.get(&(record.topic.clone(), record.partition));
             if id_in(&former, &record.topic) == Some(record.topic_id)
                 && last.is_some_and(|last| record.offset <= Some(*last))

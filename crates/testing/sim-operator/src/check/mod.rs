@@ -9,6 +9,7 @@
 //! A check waits for what must happen in the end. What must never happen fails at the first look.
 
 mod alarms;
+mod concerns;
 mod disaster;
 mod key_order;
 mod pauses;
@@ -36,6 +37,9 @@ use crate::site::User;
 
 /// How long something may be not served before the alarms are looked at.
 const GRACE: Duration = Duration::from_secs(4);
+/// Limits of this time or size are not reached in a run.
+const TIME_MAX_MS: i64 = 3_600_000;
+const BYTES_MAX: i64 = 100_000_000;
 
 impl Operator {
     /// Ends a round. The last check of a run reads every in-sync replica, the others only the leaders.
@@ -137,11 +141,10 @@ impl Operator {
 
     /// Gives the excuses that follow from the settings of this round.
     pub(crate) fn settings_excuse(&mut self) {
-        // A limit of an hour or 100 MB is not reached in a run.
         let is_short: fn(&str) -> bool =
-            |value| value.parse().is_ok_and(|limit: i64| (0..3_600_000).contains(&limit));
-        let is_small: fn(&str) -> bool =
-            |value| value.parse().is_ok_and(|limit: i64| (0..100_000_000).contains(&limit));
+            |value| value.parse().is_ok_and(|limit: i64| (0..TIME_MAX_MS).contains(&limit));
+        self.note_holders(false);
+        let now_ms = self.wire.env.now().0 + self.site.clock_error_ms();
         let may_elect =
             self.layout.brokers().len() > 1 && (self.round.has_outage || self.round.gives_up_replicas);
         let settings = &self.settings;
@@ -152,47 +155,36 @@ impl Operator {
             _ => None,
         });
         for topic in self.topics.iter().map(|topic| &*topic.name).chain(deleted) {
-            let limits = |prefix: &str| {
-                let may = |unit, is_so| {
-                    settings.may(
-                        topic,
-                        [&format!("{prefix}retention.{unit}"), &format!("log.{prefix}retention.{unit}")],
-                        is_so,
-                    )
+            let only_compacts =
+                settings.constant(&Level::Topic(topic.to_owned()), "cleanup.policy", "") == Some("compact");
+            let limits = [(!only_compacts).then_some(""), self.round.untiered.contains(topic).then_some("local.")];
+            for prefix in limits.into_iter().flatten() {
+                let least = |unit| {
+                    settings.least(topic, [&format!("{prefix}retention.{unit}"), &format!("log.{prefix}retention.{unit}")])
                 };
-                may("ms", is_short) || may("bytes", is_small)
-            };
+                let by_size = least("bytes").filter(|bytes| *bytes < BYTES_MAX).map(|_| 0);
+                if let Some(age_ms) = by_size.or(least("ms").filter(|ms| *ms < TIME_MAX_MS)) {
+                    excuses.give_at_age(Excuse::Expire, topic, age_ms, "retention.*");
+                }
+            }
+            let policies = ["cleanup.policy", "log.cleanup.policy"];
+            if topic != SCHEMAS && settings.may(topic, policies, |value| value.contains("compact")) {
+                let age_ms = settings.least(topic, ["delete.retention.ms", "log.cleaner.delete.retention.ms"]);
+                excuses.give_at_age(Excuse::Compact, topic, age_ms.unwrap_or(TIME_MAX_MS), "cleanup.policy");
+            }
             if settings.may(topic, ["flush.messages", "log.flush.interval.messages"], |value| value != "1") {
                 self.relaxed.insert(topic.to_owned());
             }
             let is_unclean = may_elect
                 && settings.may(topic, ["unclean.leader.election.enable"; 2], |value| value == "true");
-            for (excuse, word, applies) in [
-                (
-                    Excuse::Expire,
-                    "retention.*",
-                    limits("") || self.round.untiered.contains(topic) && limits("local."),
-                ),
-                (
-                    Excuse::Compact,
-                    "cleanup.policy",
-                    topic != SCHEMAS
-                        && settings.may(topic, ["cleanup.policy", "log.cleanup.policy"], |value| {
-                            value.contains("compact")
-                        }),
-                ),
-                (Excuse::Lose, "unclean.leader.election.enable", is_unclean),
-                (
-                    Excuse::Lose,
-                    "flush.messages, and a fault",
-                    self.round.loses_unsynced && self.relaxed.contains(topic),
-                ),
-            ] {
-                if applies {
-                    excuses.give(excuse, topic, word);
-                }
+            if is_unclean {
+                excuses.lose_unreplicated(topic, "unclean.leader.election.enable");
+            }
+            if self.round.loses_unsynced && self.relaxed.contains(topic) {
+                excuses.give(Excuse::Lose, topic, "flush.messages, and a fault");
             }
         }
+        excuses.advance(now_ms);
         let forgets_producers = settings.may_default("producer.id.expiration.ms", is_short);
         let is_unverified =
             settings.may_default("transaction.partition.verification.enable", |value| value == "false");
@@ -263,7 +255,7 @@ impl Operator {
         ledger.lost_commits.clear();
         ledger.queues.values_mut().for_each(|queue| queue.rejected = SortedSet::new());
         ledger.round += 1;
-        self.excuses.round = ledger.round;
+        self.excuses.begin_round(ledger.round);
         self.settings = Settings { checked, ..Settings::default() };
         self.round = Round::default();
         self.coverage.checks += 1;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, bail, ensure};
 use chronik_types::{ErrorCode, SortedMap, SortedSet, TopicId};
 
+use super::concerns::{REMOVALS, may_be_replaced};
 use crate::coverage::Verdict;
 use crate::excuses::{Excuse, Excuses};
 use crate::ledger::{Ending, Failure, Feature, Ledger, Sent};
@@ -51,6 +52,7 @@ impl Operator {
             }
             operator.read_topic(topic, reads_followers)
         })?;
+        self.settings_excuse();
         let ledger = &mut *self.ledger.lock();
         let judge = Judge { ledger, excuses: &self.excuses, topic, id };
         for record in
@@ -69,9 +71,11 @@ impl Operator {
         let readers = ledger.jobs(|_| true).into_iter().filter(|job| job.topic == topic);
         let groups: Vec<String> = readers.map(|job| job.group).collect();
         for serial in owed {
-            let sent = &mut ledger.records[serial];
-            if !std::mem::replace(&mut sent.is_counted, true) {
-                let kinds = self.excuses.kinds_for(sent, &groups);
+            if !std::mem::replace(&mut ledger.records[serial].is_counted, true) {
+                let sent = &ledger.records[serial];
+                self.coverage.far_from_excuses += u64::from(self.excuses.kinds_for(sent, &groups).is_empty());
+                let kinds = self.concerns(ledger, sent, id);
+                self.coverage.must_stay += u64::from(kinds.iter().all(|kind| !REMOVALS.contains(kind)));
                 self.coverage.unexcused += u64::from(kinds.is_empty());
                 for kind in kinds {
                     *self.coverage.excused.entry(kind).or_default() += 1;
@@ -178,8 +182,9 @@ impl Judge<'_> {
                 && sent.key == record.key
                 && sent.value == record.value;
             ensure!(is_same, "changed: record {serial} at {place}@{at} is not what was sent");
-            let may_repeat =
-                self.covers(Excuse::Repeat, sent) || self.excuses.may_have_lost(self.topic, sent.round);
+            let may_repeat = self.covers(Excuse::Repeat, sent)
+                || self.covers(Excuse::Lose, sent)
+                || !sent.is_sent_by_id && self.covers(Excuse::Delete, sent);
             if let Some(other) =
                 found.insert(serial, at).or(sent.offset.filter(|it| *it != at && sent.topic_id == self.id))
             {
@@ -225,16 +230,10 @@ impl Judge<'_> {
         }
         if self.covers(Excuse::Compact, sent) {
             let latest = log.records.iter().rfind(|record| record.key == sent.key);
-            // A copy of an older tombstone may have followed it too.
-            if self.covers(Excuse::Repeat, sent)
-                || self.excuses.covers(Excuse::Repeat, self.topic, sent.round)
-                    && self.ledger.records.iter().any(|it| it.key == sent.key && !it.is_sent_once)
-                || self.ledger.may_have_successor(sent, at)
-                || latest.is_some_and(|record| record.offset > at)
-            {
+            if may_be_replaced(self.ledger, self.excuses, sent) || latest.is_some_and(|record| record.offset > at) {
                 return Ok(());
             }
-            if sent.value.is_none() {
+            if sent.value.is_none() && self.excuses.has_aged(Excuse::Compact, self.topic, sent.sent_ms) {
                 let older = latest.filter(|record| record.value.is_some()).map(|record| record.offset);
                 ensure!(
                     older.is_none(),

@@ -36,6 +36,8 @@ struct Due<'a> {
     key: &'a [u8],
     value: Option<&'a [u8]>,
     round: u32,
+    /// Zero if the ledger does not have it.
+    sent_ms: i64,
 }
 
 impl Due<'_> {
@@ -76,8 +78,8 @@ impl<'a> Judge<'a> {
                 && !sent.excuses.contains(&Excuse::Lose)
         };
         let committed = ledger.records.iter().filter(is_certain).filter_map(|sent| {
-            let Sent { partition, round, .. } = *sent;
-            Some(Due { partition, offset: sent.offset?, key: &sent.key, value: sent.value.as_deref(), round })
+            let Sent { partition, round, sent_ms, .. } = *sent;
+            Some(Due { partition, offset: sent.offset?, key: &sent.key, value: sent.value.as_deref(), round, sent_ms })
         });
         let mut firsts = SortedMap::new();
         for row in table.views.iter().flat_map(|view| &view.rows) {
@@ -158,10 +160,11 @@ impl<'a> Judge<'a> {
     }
 
     /// Whether a record of `round` may have been deleted before the table had it.
-    fn may_be_deleted(&self, partition: i32, offset: i64, round: u32) -> bool {
+    fn may_be_deleted(&self, partition: i32, offset: i64, round: u32, sent_ms: i64) -> bool {
         offset < self.excuses.floor(self.topic, partition)
             || self.ever(Excuse::Lose)
             || [Excuse::Outrun, Excuse::Expire].iter().all(|it| self.excuses.covers(*it, self.topic, round))
+                && self.excuses.has_aged(Excuse::Expire, self.topic, sent_ms)
     }
 
     fn check_gap(&self, gap: &Gap) -> Result<()> {
@@ -171,8 +174,9 @@ impl<'a> Judge<'a> {
             let is_in = |due: &&Due<'_>| {
                 due.partition == gap.partition && (gap.first..=gap.last).contains(&due.offset)
             };
-            let round = self.committed.iter().filter(is_in).map(|due| due.round).max();
-            self.may_be_deleted(gap.partition, gap.last, round.unwrap_or(0))
+            let last = self.committed.iter().filter(is_in).map(|due| (due.round, due.sent_ms)).max();
+            let (round, sent_ms) = last.unwrap_or_default();
+            self.may_be_deleted(gap.partition, gap.last, round, sent_ms)
         };
         ensure!(is_excused, "table has a gap: {} has {gap:?}", self.topic);
         Ok(())
@@ -275,6 +279,7 @@ impl<'a> Judge<'a> {
                 key: &record.key,
                 value: record.value.as_deref(),
                 round: record.serial().map_or(0, |serial| self.ledger.records[serial].round),
+                sent_ms: record.serial().map_or(0, |serial| self.ledger.records[serial].sent_ms),
             })
         });
         let mut by_key = SortedMap::<_, Vec<&Row>>::new();
@@ -340,7 +345,7 @@ impl<'a> Judge<'a> {
             || view.warns_of_failback && self.is_in_hidden_divergence(view, due)
             || view.warns_of_loss
                 && self.logs.iter().all(|log| log.partition != due.partition || due.offset < log.start)
-            || is_before_first && self.may_be_deleted(due.partition, due.offset, due.round)
+            || is_before_first && self.may_be_deleted(due.partition, due.offset, due.round, due.sent_ms)
             || covers(Excuse::Outrun) && covers(Excuse::Compact)
             || covers(Excuse::Outdate) && self.table.entry.mode == "append"
             || self.is_key_erased(due.key)

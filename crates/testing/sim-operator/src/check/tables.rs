@@ -160,6 +160,7 @@ impl Operator {
 
     /// Judges what the reader has seen so far.
     fn judge_tables(&mut self, wanted: &[Wanted]) -> Result<()> {
+        self.settings_excuse();
         self.tables_excuse();
         if self.may_have_lost_tables() {
             return Ok(());

@@ -278,6 +278,8 @@ impl Destination {
             key,
             value,
             round,
+            sent_ms: 0,
+            holders: Vec::new(),
             offset: None,
             transaction,
             was_read: false,
@@ -307,7 +309,8 @@ pub(super) fn enter_records(
         let padding = if is_large && serial == serials.start { LARGE_BYTES } else { 40 };
         let text = format!("record {serial} of {:.40}.{}", client.job.topic, "x".repeat(padding));
         let value = (!client.dice.chance(15)).then(|| frame(schema_id, &text));
-        ledger.records.push(to.sent(&client.job.topic, key, value, ledger.round));
+        let sent_ms = client.wire.env.now().0;
+        ledger.records.push(Sent { sent_ms, ..to.sent(&client.job.topic, key, value, ledger.round) });
     }
     serials
 }

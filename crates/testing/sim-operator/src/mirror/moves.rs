@@ -160,6 +160,7 @@ impl Operator {
 
     /// Makes `next` the home, and this cluster the standby. Returns the topics' settings at the former home.
     fn trade_places(&mut self, next: &mut Operator, mirror: &Mirror) -> Result<Overrides> {
+        self.settings_excuse();
         next.own_topics()?;
         // Also if the topic is deleted by now, since its table stays.
         if let Some(topic) = &mirror.late {

@@ -1,0 +1,119 @@
+//! Which single records an excuse concerns.
+
+use chronik_config::TableMode;
+use chronik_types::{NodeId, SortedMap, SortedSet, TopicId};
+
+use crate::excuses::{ALL, Excuse, Excuses, TABLES};
+use crate::ledger::{Job, Ledger, Sent};
+use crate::operator::Operator;
+use crate::settings::Level;
+
+/// The excuses by which a record may leave its topic.
+pub(super) const REMOVALS: [Excuse; 6] =
+    [Excuse::Expire, Excuse::Trim, Excuse::Compact, Excuse::Lose, Excuse::Delete, Excuse::Tear];
+/// How long a broker may take to learn that a replica is out of sync, in a cluster without faults.
+const METADATA_LAG_MS: i64 = 1000;
+
+/// Whether a later record may have the key of `sent`.
+pub(super) fn may_be_replaced(ledger: &Ledger, excuses: &Excuses, sent: &Sent) -> bool {
+    // A copy of an older tombstone may have followed it too.
+    excuses.allows(Excuse::Repeat, sent)
+        || excuses.covers(Excuse::Repeat, &sent.topic, sent.round)
+            && ledger.records.iter().any(|it| it.key == sent.key && !it.is_sent_once)
+        || ledger.may_have_successor(sent, sent.offset.unwrap_or_default())
+}
+
+impl Operator {
+    /// Keeps [`Sent::holders`] true. With `is_calm`, the records of partitions that are all in sync get theirs.
+    pub(crate) fn note_holders(&mut self, is_calm: bool) {
+        let partitions: SortedMap<_, _> = self
+            .topics
+            .iter()
+            .flat_map(|topic| topic.partitions.iter().map(|partition| ((topic.id, partition.index), partition)))
+            .collect();
+        let known_ms = self.wire.env.now().0 - METADATA_LAG_MS;
+        for sent in &mut self.ledger.lock().records {
+            let Some(partition) = partitions.get(&(sent.topic_id, sent.partition)) else { continue };
+            let is_held = if sent.holders.is_empty() {
+                is_calm
+                    && sent.offset.is_some()
+                    && sent.sent_ms < known_ms
+                    && partition.replicas.iter().all(|id| partition.isr.contains(id))
+                    && !self.excuses.allows(Excuse::Lose, sent)
+            } else {
+                partition.replicas.iter().all(|id| sent.holders.contains(id))
+            };
+            sent.holders = if is_held { partition.replicas.clone() } else { Vec::new() };
+        }
+    }
+
+    /// Notes that a node may have lost any record.
+    pub(crate) fn forget_holder(&mut self, node: NodeId) {
+        for sent in self.ledger.lock().records.iter_mut().filter(|sent| sent.holders.contains(&node.0)) {
+            sent.holders.clear();
+        }
+    }
+
+    /// Returns the kinds of excuse for which some check would let a record differ: in its topic, which now has the id
+    /// `id`, in its table, or in a queue. It does not matter whether the record needs them.
+    pub(super) fn concerns(&self, ledger: &Ledger, sent: &Sent, id: TopicId) -> SortedSet<Excuse> {
+        let excuses = &self.excuses;
+        let allows = |excuse| excuses.allows(excuse, sent);
+        let ever = |excuse| excuses.covers(excuse, &sent.topic, 0);
+        let is_old_tombstone =
+            sent.value.is_none() && excuses.has_aged(Excuse::Compact, &sent.topic, sent.sent_ms);
+        let mut kinds = vec![
+            (Excuse::Expire, allows(Excuse::Expire)),
+            (Excuse::Trim, sent.offset < Some(excuses.floor(&sent.topic, sent.partition))),
+            (Excuse::Compact, allows(Excuse::Compact) && (is_old_tombstone || may_be_replaced(ledger, excuses, sent))),
+            (Excuse::Lose, allows(Excuse::Lose)),
+            (Excuse::Delete, sent.topic_id != id || !sent.is_sent_by_id && allows(Excuse::Delete)),
+            (Excuse::Repeat, allows(Excuse::Repeat)),
+            (Excuse::Tear, excuses.may_tear(sent)),
+        ];
+        let modes = self.settings.values(&Level::Topic(sent.topic.clone()), TableMode::KEY);
+        if modes.iter().flatten().any(|mode| *mode != "off")
+            || ledger.tables.tables.values().any(|table| table.entry.is_of(sent.topic_id))
+        {
+            let table = sent.topic.replace('.', "_");
+            let row = format!("{table} {}", String::from_utf8_lossy(&sent.key));
+            kinds.extend([Excuse::Lose, Excuse::Restore, Excuse::Truncate, Excuse::Skip].map(|it| (it, ever(it))));
+            kinds.extend([
+                (Excuse::Lose, excuses.covers(Excuse::Lose, TABLES, 0)),
+                (Excuse::Outrun, allows(Excuse::Outrun) && allows(Excuse::Compact)),
+                (Excuse::Outdate, allows(Excuse::Outdate)),
+                (Excuse::Drop, excuses.covers(Excuse::Drop, &table, 0)),
+                (Excuse::Erase, excuses.covers(Excuse::Erase, &row, 0)),
+            ]);
+        }
+        for job in ledger.jobs(Job::is_queue).iter().filter(|job| job.topic == sent.topic) {
+            kinds.extend(self.concerns_in_queue(ledger, sent, job));
+        }
+        kinds.into_iter().filter_map(|(kind, applies)| applies.then_some(kind)).collect()
+    }
+
+    fn concerns_in_queue(&self, ledger: &Ledger, sent: &Sent, job: &Job) -> [(Excuse, bool); 7] {
+        let covers = |excuse| self.excuses.covers(excuse, &job.group, sent.round);
+        let is_here = |partition, offset| (sent.partition, sent.offset) == (partition, Some(offset));
+        let queue = ledger.queues.get(&job.group);
+        let is_rejected = queue.is_some_and(|it| it.rejected.iter().any(|(at, offset)| is_here(*at, *offset)));
+        let may = |key, is_so: fn(&str) -> bool| {
+            self.settings.values(&Level::Group(job.group.clone()), key).into_iter().flatten().any(is_so)
+        };
+        let is_ordered = may("chronik.share.order", |order| order == "key");
+        // Only a second delivery can come before its time.
+        let is_paused = may("chronik.share.retry.backoff.ms", |ms| ms != "0")
+            && queue.iter().flat_map(|it| &it.deliveries).any(|it| {
+                it.count > 1 && it.place.topic_id == sent.topic_id && is_here(it.place.partition, it.place.offset)
+            });
+        [
+            (Excuse::Move, covers(Excuse::Move)),
+            (Excuse::Revive, self.excuses.allows(Excuse::Revive, sent)),
+            (Excuse::Rewind, (is_ordered || is_paused) && self.may_start_over(job, sent.round)),
+            (Excuse::Discard, is_rejected && covers(Excuse::Discard)),
+            (Excuse::Reorder, is_ordered && covers(Excuse::Reorder)),
+            (Excuse::Hurry, is_paused && covers(Excuse::Hurry)),
+            (Excuse::Jump, is_paused && self.excuses.covers(Excuse::Jump, ALL, sent.round)),
+        ]
+    }
+}
