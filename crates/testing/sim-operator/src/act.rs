@@ -15,6 +15,10 @@
 //! | `verify-table TOPIC` | `chronik table verify` must find no difference |
 //! | `check` | ends a round |
 //! | `disaster` | the cluster is lost, and restored from its bucket |
+//! | `undelete TOPIC` | it is deleted and undeleted, between two checks |
+//! | `backup` | a snapshot of all disks, at one instant |
+//! | `restore` | all disks go back to it, and the quorum is recovered and confirmed, between two checks |
+//! | `recover [without N]` | the same with only its metadata; node N has lost its disks |
 //! | `site NAME ROLES...` | builds another cluster, a standby; the first cluster is `east` |
 //! | `at NAME STEP` | a step at a standby |
 //! | `mirror NAME [latest=TOPIC] [blind] [failback]` | the standby mirrors everything; `blind` hides the settings |
@@ -42,7 +46,8 @@ use crate::{load, requests};
 /// After this time the operator interrupts a command.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// The commands that he waits for.
-const LONG: [&str; 7] = [
+const LONG: [&str; 8] = [
+    "topic undelete",
     "table verify",
     "tier restore",
     "tier rebuild",
@@ -63,7 +68,9 @@ impl Operator {
         self.coverage.refused += u64::from(!self.act(line)?);
         if let Ok(topics) = self.client.all_topics() {
             self.topics = topics;
-            self.note_holders(!self.round.has_faults && !self.round.has_outage && !self.round.gives_up_replicas);
+            self.note_holders(
+                !self.round.has_faults && !self.round.has_outage && !self.round.gives_up_replicas,
+            );
         }
         self.read_tables();
         self.note_excuses();
@@ -118,6 +125,11 @@ impl Operator {
             ["verify-table", topic] => self.check_verdict(topic)?,
             ["check"] => self.check(false)?,
             ["disaster"] => self.disaster()?,
+            ["undelete", topic] => self.undelete(topic)?,
+            ["backup"] => self.back_up()?,
+            ["restore"] => self.recover(true, None)?,
+            ["recover"] => self.recover(false, None)?,
+            ["recover", "without", id] => self.recover(false, Some(NodeId(id.parse()?)))?,
             ["site", name, ref roles @ ..] => self.add_site(name, roles)?,
             ["at", name, ref step @ ..] => {
                 return self.with_standby(name, |_, standby| standby.operator.act(&step.join(" ")));
@@ -365,7 +377,7 @@ impl Operator {
     }
 
     /// Excuses the records that switching a topic's tiering off may delete: those that no replica has on its disk.
-    fn excuse_remote_records(&mut self, topic: &str) {
+    pub(crate) fn excuse_remote_records(&mut self, topic: &str) {
         self.round.untiered.insert(topic.to_owned());
         let is_moving = !requests::moving(&mut self.client).is_ok_and(|moving| moving.is_empty());
         let wire = &mut self.wire;

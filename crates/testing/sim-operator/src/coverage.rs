@@ -104,6 +104,10 @@ pub struct Coverage {
     pub(crate) cutovers: u64,
     pub(crate) failovers: u64,
     pub(crate) failbacks: u64,
+    pub(crate) undeletes: u64,
+    /// The recoveries of the quorum beside the disks of a backup, and beside the present ones.
+    pub(crate) restores: u64,
+    pub(crate) recoveries: u64,
     pub(crate) balanced: Balanced,
     /// The accepted changes, by level and key.
     pub(crate) keys: SortedSet<(&'static str, &'static str)>,
@@ -127,6 +131,9 @@ impl Coverage {
         self.cutovers += other.cutovers;
         self.failovers += other.failovers;
         self.failbacks += other.failbacks;
+        self.undeletes += other.undeletes;
+        self.restores += other.restores;
+        self.recoveries += other.recoveries;
         self.balanced.leaderships += other.balanced.leaderships;
         self.balanced.replicas += other.balanced.replicas;
         self.balanced.healed += other.balanced.healed;
@@ -167,6 +174,9 @@ impl Coverage {
             ("a cut-over", self.cutovers),
             ("a failover", self.failovers),
             ("a failback", self.failbacks),
+            ("an undelete", self.undeletes),
+            ("the restore of a backup", self.restores),
+            ("a recovery from stale metadata", self.recoveries),
             ("an automatic move of a leadership", self.balanced.leaderships),
             ("an automatic move of a replica", self.balanced.replicas),
             ("the healing of a replica", self.balanced.healed),
@@ -213,6 +223,11 @@ impl fmt::Display for Coverage {
         write!(
             f,
             ", {copied} copied records compared, {cutovers} cut-overs, {failovers} failovers, {failbacks} failbacks"
+        )?;
+        let Coverage { undeletes, restores, recoveries, .. } = self;
+        write!(
+            f,
+            ", {undeletes} undeletes, {restores} backups restored, {recoveries} recoveries from stale metadata"
         )?;
         let Balanced { leaderships, replicas, healed, cancelled } = self.balanced;
         write!(f, ", {leaderships} leaderships and {replicas} replicas balanced")?;

@@ -37,6 +37,8 @@ pub(crate) struct Ledger {
     pub(crate) lost_commits: Vec<(usize, String)>,
     /// The features that were seen at work on each topic in this round.
     pub(crate) features: SortedMap<String, SortedSet<Feature>>,
+    /// The former id of each topic that was undeleted.
+    pub(crate) undeleted: SortedMap<TopicId, TopicId>,
     /// How often the operator has deleted a quota.
     pub(crate) deleted_quotas: u32,
     /// How many records each kind of client with a real library has had acknowledged, or has read.

@@ -11,6 +11,7 @@ use chronik_admin::{Client, Topic};
 use chronik_runtime::tasks::Tasks;
 use chronik_types::{NodeId, SortedMap, SortedSet};
 
+use crate::check::recovery::Backup;
 use crate::coverage::Coverage;
 use crate::draw::Draw;
 use crate::excuses::Excuses;
@@ -96,6 +97,7 @@ pub(crate) struct Operator {
     pub(crate) relaxed: SortedSet<String>,
     /// The file of each registered schema, by id.
     pub(crate) schemas: SortedMap<i64, String>,
+    pub(crate) backup: Option<Backup>,
 }
 
 /// What the next check must know, besides the settings and the excuses.
@@ -211,6 +213,7 @@ impl Operator {
             lost_dirs: SortedMap::new(),
             relaxed: SortedSet::new(),
             schemas: SortedMap::new(),
+            backup: None,
             site,
             layout,
             terminals,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use chronik_admin::platform::Platform;
 use chronik_client::Address;
 use chronik_runtime::store::Store;
-use chronik_types::{NodeId, SortedMap, SortedSet};
+use chronik_types::{Millis, NodeId, SortedMap, SortedSet};
 
 /// The number of log directories of a broker. The first also holds the metadata log.
 pub const LOG_DIRS: usize = 2;
@@ -63,6 +63,30 @@ pub trait Site {
 
     /// Destroys all nodes and their disks. The store stays, and the nodes belong to a new cluster once they start.
     fn lose_cluster(&mut self);
+
+    /// Copies the log directories of all nodes, at one instant.
+    ///
+    /// # Errors
+    /// The site cannot do that.
+    fn back_up(&mut self) -> anyhow::Result<()> {
+        anyhow::bail!("only the simulation takes backups")
+    }
+
+    /// Replaces the log directories of all nodes, which are stopped, with those of the backup.
+    ///
+    /// # Errors
+    /// There is no backup.
+    fn restore(&mut self) -> anyhow::Result<()> {
+        anyhow::bail!("only the simulation takes backups")
+    }
+
+    /// Recovers the quorum from the newest metadata in the backup, while all nodes are stopped.
+    ///
+    /// # Errors
+    /// There is no backup, or the recovery fails.
+    fn recover_quorum(&mut self, _now: Millis) -> anyhow::Result<()> {
+        anyhow::bail!("only the simulation takes backups")
+    }
 
     /// Returns the names of the faults that can be injected. Those that may end a node begin with `disk-`.
     fn faults(&self) -> &'static [&'static str];

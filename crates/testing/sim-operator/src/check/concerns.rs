@@ -29,7 +29,9 @@ impl Operator {
         let partitions: SortedMap<_, _> = self
             .topics
             .iter()
-            .flat_map(|topic| topic.partitions.iter().map(|partition| ((topic.id, partition.index), partition)))
+            .flat_map(|topic| {
+                topic.partitions.iter().map(|partition| ((topic.id, partition.index), partition))
+            })
             .collect();
         let known_ms = self.wire.env.now().0 - METADATA_LAG_MS;
         for sent in &mut self.ledger.lock().records {
@@ -65,7 +67,10 @@ impl Operator {
         let mut kinds = vec![
             (Excuse::Expire, allows(Excuse::Expire)),
             (Excuse::Trim, sent.offset < Some(excuses.floor(&sent.topic, sent.partition))),
-            (Excuse::Compact, allows(Excuse::Compact) && (is_old_tombstone || may_be_replaced(ledger, excuses, sent))),
+            (
+                Excuse::Compact,
+                allows(Excuse::Compact) && (is_old_tombstone || may_be_replaced(ledger, excuses, sent)),
+            ),
             (Excuse::Lose, allows(Excuse::Lose)),
             (Excuse::Delete, sent.topic_id != id || !sent.is_sent_by_id && allows(Excuse::Delete)),
             (Excuse::Repeat, allows(Excuse::Repeat)),
@@ -77,7 +82,9 @@ impl Operator {
         {
             let table = sent.topic.replace('.', "_");
             let row = format!("{table} {}", String::from_utf8_lossy(&sent.key));
-            kinds.extend([Excuse::Lose, Excuse::Restore, Excuse::Truncate, Excuse::Skip].map(|it| (it, ever(it))));
+            kinds.extend(
+                [Excuse::Lose, Excuse::Restore, Excuse::Truncate, Excuse::Skip].map(|it| (it, ever(it))),
+            );
             kinds.extend([
                 (Excuse::Lose, excuses.covers(Excuse::Lose, TABLES, 0)),
                 (Excuse::Outrun, allows(Excuse::Outrun) && allows(Excuse::Compact)),
@@ -96,7 +103,8 @@ impl Operator {
         let covers = |excuse| self.excuses.covers(excuse, &job.group, sent.round);
         let is_here = |partition, offset| (sent.partition, sent.offset) == (partition, Some(offset));
         let queue = ledger.queues.get(&job.group);
-        let is_rejected = queue.is_some_and(|it| it.rejected.iter().any(|(at, offset)| is_here(*at, *offset)));
+        let is_rejected =
+            queue.is_some_and(|it| it.rejected.iter().any(|(at, offset)| is_here(*at, *offset)));
         let may = |key, is_so: fn(&str) -> bool| {
             self.settings.values(&Level::Group(job.group.clone()), key).into_iter().flatten().any(is_so)
         };
@@ -104,7 +112,9 @@ impl Operator {
         // Only a second delivery can come before its time.
         let is_paused = may("chronik.share.retry.backoff.ms", |ms| ms != "0")
             && queue.iter().flat_map(|it| &it.deliveries).any(|it| {
-                it.count > 1 && it.place.topic_id == sent.topic_id && is_here(it.place.partition, it.place.offset)
+                it.count > 1
+                    && it.place.topic_id == sent.topic_id
+                    && is_here(it.place.partition, it.place.offset)
             });
         [
             (Excuse::Move, covers(Excuse::Move)),

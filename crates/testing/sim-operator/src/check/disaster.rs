@@ -16,6 +16,9 @@ use crate::site::User;
 /// How long it takes until topics, settings and schemas are saved.
 const SAVING_TIME: Duration = Duration::from_secs(6);
 
+/// The last offset in the bucket, by topic and partition.
+pub(super) type Uploaded = SortedMap<(String, i32), i64>;
+
 impl Operator {
     pub(crate) fn disaster(&mut self) -> Result<()> {
         self.check(false)?;
@@ -73,7 +76,7 @@ impl Operator {
     }
 
     /// Returns the last uploaded offset of each partition that has one.
-    fn uploaded(&mut self) -> Result<SortedMap<(String, i32), i64>> {
+    pub(super) fn uploaded(&mut self) -> Result<Uploaded> {
         let wire = &mut self.wire;
         wire.forget_routes();
         let topics = &self.topics;

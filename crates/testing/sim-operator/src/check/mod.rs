@@ -15,9 +15,11 @@ mod key_order;
 mod pauses;
 mod queues;
 pub(crate) mod records;
+pub(crate) mod recovery;
 mod schedules;
 mod table_rows;
 mod tables;
+mod undelete;
 mod undo;
 
 use std::time::Duration;
@@ -157,10 +159,14 @@ impl Operator {
         for topic in self.topics.iter().map(|topic| &*topic.name).chain(deleted) {
             let only_compacts =
                 settings.constant(&Level::Topic(topic.to_owned()), "cleanup.policy", "") == Some("compact");
-            let limits = [(!only_compacts).then_some(""), self.round.untiered.contains(topic).then_some("local.")];
+            let limits =
+                [(!only_compacts).then_some(""), self.round.untiered.contains(topic).then_some("local.")];
             for prefix in limits.into_iter().flatten() {
                 let least = |unit| {
-                    settings.least(topic, [&format!("{prefix}retention.{unit}"), &format!("log.{prefix}retention.{unit}")])
+                    settings.least(
+                        topic,
+                        [&format!("{prefix}retention.{unit}"), &format!("log.{prefix}retention.{unit}")],
+                    )
                 };
                 let by_size = least("bytes").filter(|bytes| *bytes < BYTES_MAX).map(|_| 0);
                 if let Some(age_ms) = by_size.or(least("ms").filter(|ms| *ms < TIME_MAX_MS)) {
@@ -169,7 +175,8 @@ impl Operator {
             }
             let policies = ["cleanup.policy", "log.cleanup.policy"];
             if topic != SCHEMAS && settings.may(topic, policies, |value| value.contains("compact")) {
-                let age_ms = settings.least(topic, ["delete.retention.ms", "log.cleaner.delete.retention.ms"]);
+                let age_ms =
+                    settings.least(topic, ["delete.retention.ms", "log.cleaner.delete.retention.ms"]);
                 excuses.give_at_age(Excuse::Compact, topic, age_ms.unwrap_or(TIME_MAX_MS), "cleanup.policy");
             }
             if settings.may(topic, ["flush.messages", "log.flush.interval.messages"], |value| value != "1") {

@@ -230,7 +230,9 @@ impl Judge<'_> {
         }
         if self.covers(Excuse::Compact, sent) {
             let latest = log.records.iter().rfind(|record| record.key == sent.key);
-            if may_be_replaced(self.ledger, self.excuses, sent) || latest.is_some_and(|record| record.offset > at) {
+            if may_be_replaced(self.ledger, self.excuses, sent)
+                || latest.is_some_and(|record| record.offset > at)
+            {
                 return Ok(());
             }
             if sent.value.is_none() && self.excuses.has_aged(Excuse::Compact, self.topic, sent.sent_ms) {

@@ -79,7 +79,14 @@ impl<'a> Judge<'a> {
         };
         let committed = ledger.records.iter().filter(is_certain).filter_map(|sent| {
             let Sent { partition, round, sent_ms, .. } = *sent;
-            Some(Due { partition, offset: sent.offset?, key: &sent.key, value: sent.value.as_deref(), round, sent_ms })
+            Some(Due {
+                partition,
+                offset: sent.offset?,
+                key: &sent.key,
+                value: sent.value.as_deref(),
+                round,
+                sent_ms,
+            })
         });
         let mut firsts = SortedMap::new();
         for row in table.views.iter().flat_map(|view| &view.rows) {

@@ -20,7 +20,7 @@ const CONSENT: &str = "chronik.schedule.delete.on.disable";
 impl Operator {
     pub(super) fn undo(&mut self) -> Result<()> {
         self.site.note("the changes of this round are undone");
-        self.ledger.lock().clients.iter_mut().for_each(|client| client.is_paused = false);
+        self.resume_clients();
         for (node, lines) in std::mem::take(&mut self.round.files) {
             if !lines.is_empty() {
                 self.stop(node, true);

@@ -131,7 +131,7 @@ const EXCUSED: &[(&str, &str)] = &[
     ("quota delete", "a check undoes `quota set` with it"),
     ("config set", "it is drawn from the table of keys"),
     ("group alter", "it is drawn from the table of keys"),
-    ("topic undelete", "the model does not follow records to another topic id; the scenario `undelete` does"),
+    ("topic undelete", "the step `undelete` runs it"),
     ("schema import", "it needs the output of another registry"),
     ("mirror", "it is drawn from a table of its own, in runs with a standby"),
     ("health", "it opens sockets of its own"),

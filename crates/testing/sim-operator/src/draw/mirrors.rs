@@ -61,6 +61,9 @@ impl Draw {
     pub(super) fn move_applications(&mut self, operator: &Operator, is_last: bool) {
         let names: Vec<String> = operator.standbys.keys().cloned().collect();
         let next = self.dice.pick(&names);
+        if !is_last {
+            self.back_up_standby(operator, &next);
+        }
         // A cut-over is for a copy that has everything.
         let is_whole = operator.standbys[&next].mirror.as_ref().is_some_and(|mirror| mirror.late.is_none());
         self.due.push_back(if is_whole && self.dice.chance(65) {

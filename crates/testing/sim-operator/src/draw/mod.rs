@@ -5,6 +5,7 @@
 //!
 //! Drawing sends no request, so a script that is given repeats a drawn one exactly.
 
+mod accidents;
 mod actions;
 pub(crate) mod keys;
 mod mirrors;
@@ -161,6 +162,9 @@ impl Draw {
                 self.move_applications(operator, false);
                 continue;
             }
+            if self.begin_accident(operator) {
+                continue;
+            }
             let is_lost = self.has_disaster && self.dice.chance(60);
             self.has_disaster &= !is_lost;
             self.due.push_back(if is_lost { "disaster" } else { "check" }.to_owned());
@@ -171,6 +175,7 @@ impl Draw {
     /// Returns the first of the last steps. They switch features off, which so meets all that has happened to a topic.
     fn end(&mut self, operator: &Operator) -> Option<String> {
         self.has_ended = true;
+        self.end_accident(operator);
         if !operator.standbys.is_empty() && self.dice.chance(40) {
             self.move_applications(operator, true);
         }

@@ -67,7 +67,8 @@ impl Consumer {
 
     pub(super) async fn cycle(&mut self, client: &mut Client) -> Result<(), Failure> {
         let route = client.wire.route(&client.job.topic).await?;
-        if route.id != std::mem::replace(&mut self.topic_id, route.id) {
+        let former = std::mem::replace(&mut self.topic_id, route.id);
+        if former != route.id && client.ledger.lock().undeleted.get(&route.id) != Some(&former) {
             self.positions.clear();
             self.acknowledged = None;
         }

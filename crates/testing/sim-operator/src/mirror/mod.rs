@@ -93,7 +93,7 @@ impl Operator {
     }
 
     /// Runs a command of a guide, and returns what it prints. `line` lacks the word `chronik`.
-    fn order(&mut self, line: &str) -> Result<Value> {
+    pub(crate) fn order(&mut self, line: &str) -> Result<Value> {
         self.site.note(&format!("> at {} chronik {line}", self.name));
         let outcome = self.command(User::Admin, line);
         let printed = outcome.json();
@@ -101,7 +101,7 @@ impl Operator {
     }
 
     /// Repeats such a command until it succeeds.
-    fn insist(&mut self, line: &str) -> Result<Value> {
+    pub(crate) fn insist(&mut self, line: &str) -> Result<Value> {
         self.within(BOUND, |operator| operator.order(line))
     }
 

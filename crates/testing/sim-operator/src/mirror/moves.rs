@@ -190,6 +190,7 @@ impl Operator {
         swap(&mut self.topics, &mut next.topics);
         swap(&mut self.stopped, &mut next.stopped);
         swap(&mut self.lost_dirs, &mut next.lost_dirs);
+        swap(&mut self.backup, &mut next.backup);
         swap(&mut self.relaxed, &mut next.relaxed);
         let mut former = std::mem::take(&mut self.settings.checked);
         former.retain(|level, _| matches!(level, Level::Topic(topic) if is_mirrored(topic)));
@@ -212,7 +213,7 @@ impl Operator {
     }
 
     /// Sets some of `settings` by hand.
-    pub(super) fn declare(
+    pub(crate) fn declare(
         &mut self,
         settings: &Overrides,
         is_wanted: impl Fn(&Level, &str) -> bool,
@@ -249,7 +250,7 @@ impl Operator {
         Ok(())
     }
 
-    fn finished(&mut self) -> Result<Finished> {
+    pub(crate) fn finished(&mut self) -> Result<Finished> {
         let mut finished = Finished::new();
         let jobs = self.ledger.lock().jobs(Job::is_queue);
         for job in jobs {
@@ -280,12 +281,16 @@ impl Operator {
     }
 
     /// Stops clients, and waits until they have left their groups.
-    fn stop_clients(&mut self, is_wanted: fn(&Job) -> bool) -> Result<()> {
+    pub(crate) fn stop_clients(&mut self, is_wanted: fn(&Job) -> bool) -> Result<()> {
         self.ledger.lock().clients.iter_mut().for_each(|client| client.is_paused |= is_wanted(&client.job));
         self.within(BOUND, |home| {
             let is_done = home.ledger.lock().clients.iter().all(|client| client.is_idle || !client.is_paused);
             is_done.then_some(()).context("not served: a client does not stop")
         })
+    }
+
+    pub(crate) fn resume_clients(&self) {
+        self.ledger.lock().clients.iter_mut().for_each(|client| client.is_paused = false);
     }
 
     /// Starts the stopped clients with the address of `cluster`.

@@ -71,7 +71,7 @@ fn controllers(cluster: &Cluster) -> Vec<NodeId> {
     cluster.plan.nodes.iter().filter(|node| node.is_controller).map(|node| node.id).collect()
 }
 
-fn copy_of(cluster: &Cluster, id: NodeId) -> Result<MetadataCopy> {
+pub(super) fn copy_of(cluster: &Cluster, id: NodeId) -> Result<MetadataCopy> {
     Ok(MetadataCopy::read(&cluster.nodes[&id].disk, &Path::new(DATA).join(METADATA_LOG), None)?)
 }
 
@@ -157,23 +157,30 @@ fn recover(cluster: &mut Cluster, copy: &MetadataCopy) -> Result<()> {
     kill(cluster, &cluster.alive());
     journal::note(&format!("the quorum is recovered from {:?}", copy.end));
     let world = cluster.world.clone();
-    let now = Millis(copy.written.0 + 60_000);
-    let random = &mut || u128::from(world.bits()) << 64 | u128::from(world.bits());
-    for id in controllers(cluster) {
-        let config = &NodeConfig::resolve(&cluster.nodes[&id].file)?;
-        let files = Files::new(Arc::new(cluster.nodes[&id].disk.clone()), 8);
-        if id == NodeId(1) {
-            RecoverQuorum { config, copy, cluster_id: CLUSTER_ID, awaited: SortedSet::new() }
-                .run(&files, now, random)?;
-        } else {
-            rejoin_quorum(&files, config, CLUSTER_ID, now, random)?;
-        }
-    }
+    recover_quorum(cluster, copy, Millis(copy.written.0 + 60_000))?;
     while let Some(id) = world.pick(&cluster.down()) {
         cluster.start(id)?;
         cluster.run_for(world.duration(Duration::from_millis(1), Duration::from_millis(600)))?;
         if let Some(victim) = world.pick(&cluster.alive()).filter(|_| world.chance(25)) {
             cluster.crash(victim, if world.chance(50) { Death::Killed } else { Death::PowerLoss });
+        }
+    }
+    Ok(())
+}
+
+/// Runs `recover-quorum` on the first controller, and with `--rejoin` on the others. All nodes are down.
+pub(super) fn recover_quorum(cluster: &mut Cluster, copy: &MetadataCopy, now: Millis) -> Result<()> {
+    cluster.invariants.has_several_histories = true;
+    let world = cluster.world.clone();
+    let random = &mut || u128::from(world.bits()) << 64 | u128::from(world.bits());
+    let cluster_id = cluster.plan.common.get("cluster.id").map_or(CLUSTER_ID, String::as_str);
+    for (at, id) in controllers(cluster).into_iter().enumerate() {
+        let config = &NodeConfig::resolve(&cluster.nodes[&id].file)?;
+        let files = Files::new(Arc::new(cluster.nodes[&id].disk.clone()), 8);
+        if at == 0 {
+            RecoverQuorum { config, copy, cluster_id, awaited: SortedSet::new() }.run(&files, now, random)?;
+        } else {
+            rejoin_quorum(&files, config, cluster_id, now, random)?;
         }
     }
     Ok(())

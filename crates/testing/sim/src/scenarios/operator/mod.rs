@@ -1,6 +1,7 @@
 //! The operator at random, with all features at once. `chronik_sim_operator` has the steps and the model, and this is the
 //! cluster that they run on.
 
+mod backup;
 mod platform;
 mod site;
 

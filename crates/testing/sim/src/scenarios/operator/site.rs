@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use chronik_admin::platform::Platform;
 use chronik_client::Address;
 use chronik_config::{Finding, Layers};
@@ -13,10 +13,11 @@ use chronik_config_loader::validate::validate;
 use chronik_log::disk::Disk;
 use chronik_runtime::store::Store;
 use chronik_sim_operator::{Balanced, LOG_DIRS, Layout, PASSWORD, Site, User};
-use chronik_types::{NodeId, SortedMap, SortedSet};
+use chronik_types::{Millis, NodeId, SortedMap, SortedSet};
 use futures_util::FutureExt;
 use uuid::Uuid;
 
+use super::backup::Backup;
 use super::platform::SimPlatform;
 use crate::cluster::{Cluster, Repair};
 use crate::env::{Machine, SimEnv};
@@ -25,11 +26,12 @@ use crate::network::Network;
 use crate::node::{Death, SimNode};
 use crate::outside::Outside;
 use crate::plan::{self, BROKER_PORT, CLUSTER_ID, CONTROLLER_PORT, DATA, LOGIN_PORT, NodePlan, Plan};
+use crate::scenarios::lost_quorum::recover_quorum;
 use crate::store::{Condition, SimStore};
 use crate::tools::{Tools, lock, servers};
 use crate::world::{CLIENTS, World};
 
-const DIRS: [&str; LOG_DIRS] = [DATA, "/second"];
+pub(super) const DIRS: [&str; LOG_DIRS] = [DATA, "/second"];
 const CLUSTER_IDS: [&str; 3] = [CLUSTER_ID, "dGhlLXNlY29uZC1zaXRlLg", "dGhlLXRoaXJkLXNpdGUuLg"];
 const STORE: &str = "s3://bucket/sim";
 const PROTOCOLS: &str = "PLAINTEXT:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT";
@@ -61,6 +63,7 @@ pub(super) struct SimSite {
     store: SimStore,
     /// The offsets that clocks have had, at any site. That of the clients is 0.
     skews_ms: Arc<Mutex<SortedSet<i64>>>,
+    backup: Option<Backup>,
 }
 
 impl SimSite {
@@ -95,10 +98,18 @@ impl SimSite {
             beside.map_or_else(|| Network::new(world), |other| other.tools.cluster().network.clone());
         let cluster = build(world, network, plan, &store)?;
         let site = match beside {
-            Some(other) => {
-                SimSite { tools: other.tools.beside(cluster), store, skews_ms: other.skews_ms.clone() }
-            }
-            None => SimSite { tools: Tools::new(cluster), store, skews_ms: Arc::new(Mutex::new([0].into())) },
+            Some(other) => SimSite {
+                tools: other.tools.beside(cluster),
+                store,
+                skews_ms: other.skews_ms.clone(),
+                backup: None,
+            },
+            None => SimSite {
+                tools: Tools::new(cluster),
+                store,
+                skews_ms: Arc::new(Mutex::new([0].into())),
+                backup: None,
+            },
         };
         site.note_skews();
         Ok(site)
@@ -126,7 +137,7 @@ fn build(world: &World, network: Network, plan: Plan, store: &SimStore) -> Resul
 }
 
 /// Returns the files and folders in a node's log directories.
-fn paths(node: &SimNode) -> Vec<PathBuf> {
+pub(super) fn paths(node: &SimNode) -> Vec<PathBuf> {
     let mut paths = Vec::from(DIRS.map(PathBuf::from));
     let mut next = 0;
     while let Some(dir) = paths.get(next).cloned() {
@@ -226,6 +237,20 @@ impl Site for SimSite {
             .expect("the plan has worked before");
         drop(cluster);
         self.note_skews();
+    }
+
+    fn back_up(&mut self) -> Result<()> {
+        self.backup = Some(Backup::take(&self.tools.cluster())?);
+        Ok(())
+    }
+
+    fn restore(&mut self) -> Result<()> {
+        self.backup.as_ref().context("there is no backup")?.restore(&self.tools.cluster())
+    }
+
+    fn recover_quorum(&mut self, now: Millis) -> Result<()> {
+        let backup = self.backup.as_ref().context("there is no backup")?;
+        recover_quorum(&mut self.tools.cluster(), &backup.metadata, now)
     }
 
     fn faults(&self) -> &'static [&'static str] {

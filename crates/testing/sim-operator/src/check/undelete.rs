@@ -1,0 +1,56 @@
+//! A topic is deleted by mistake, and undeleted as the guide says. That excuses no record: the ledger follows them to
+//! the new topic id. Consumers find their commits, and a queue does not repeat what lay before its start.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+
+use crate::excuses::Excuse;
+use crate::ledger::Job;
+use crate::operator::{BOUND, Operator};
+use crate::settings::Level;
+
+/// How long the markers of the last transactions take.
+const MARKING_TIME: Duration = Duration::from_secs(1);
+/// Long enough for every deleter to look at the deleted topic.
+const REGRET_TIME: Duration = Duration::from_secs(3);
+
+impl Operator {
+    pub(crate) fn undelete(&mut self, topic: &str) -> Result<()> {
+        self.check(false)?;
+        let Some(former) = self.topic_id(topic) else { return Ok(()) };
+        self.insist("config set chronik.topic.undelete.ms=3600000")?;
+        self.stop_clients(|_| true)?;
+        self.client.sleep(MARKING_TIME);
+        let finished = self.within(BOUND, Operator::finished)?;
+        self.insist(&format!("topic delete {topic} --execute"))?;
+        self.client.sleep(REGRET_TIME);
+        // A queue may have finished records beyond an unfinished one.
+        self.insist(&format!("topic undelete {topic} --accept-offset-loss"))?;
+        let id = self.within(BOUND, |operator| {
+            operator.topics = operator.client.all_topics()?;
+            operator.topic_id(topic).with_context(|| format!("lost: {topic} is not undeleted"))
+        })?;
+        self.ledger.lock().rename(former, id);
+        self.ledger.lock().undeleted.insert(id, former);
+        // The command switches the table off, and perhaps retention.
+        self.excuses.give(Excuse::Outrun, topic, "topic undelete");
+        let own = Level::Topic(topic.to_owned());
+        self.declare(&self.settings.checked.clone(), |level, _| *level == own)?;
+        self.resume_clients();
+        self.check(false)?;
+        self.coverage.undeletes += 1;
+        let ledger = self.ledger.lock();
+        for job in ledger.jobs(Job::is_queue) {
+            let deliveries = ledger.queues.get(&job.group).into_iter().flat_map(|queue| &queue.deliveries);
+            for delivery in deliveries.filter(|it| it.place.topic_id == id) {
+                let start = finished.get(&(job.group.clone(), delivery.place.partition));
+                ensure!(
+                    start <= Some(&delivery.place.offset),
+                    "finished, and delivered again: {job} was at {start:?}, and gets {delivery:?}"
+                );
+            }
+        }
+        Ok(())
+    }
+}
