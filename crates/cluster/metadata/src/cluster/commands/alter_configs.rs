@@ -223,9 +223,13 @@ fn keep_last_in_sync(context: &Context<'_>, resource: &ConfigResource, changes: 
                 continue;
             }
             let members = partition.replicas.iter().copied().filter(|id| partition.was_in_sync(*id));
+            // Without logs to compare, only these lists can elect. Without a leader, they stay true.
+            let keeps_lists = !rules.compares && !partition.has_leader();
             let record = PartitionChangeRecord {
                 partition_id: *index,
                 topic_id: topic.id,
+                eligible_leader_replicas: keeps_lists.then(|| partition.rare.elr.to_vec()),
+                last_known_elr: keeps_lists.then(|| partition.rare.last_known_elr.to_vec()),
                 last_in_sync: members.clone().collect(),
                 unverified_replicas: members.filter(|id| !partition.is_complete(*id)).collect(),
                 ..Default::default()
