@@ -4,7 +4,7 @@
 use std::{slice, vec};
 
 /// Yields `front`, the entries of `chunks`, and then `back`.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(super) struct Chain<C, E> {
     pub(super) front: E,
     pub(super) chunks: C,
@@ -46,7 +46,6 @@ type Owned<K, V> = Chain<vec::IntoIter<Vec<(K, V)>>, vec::IntoIter<(K, V)>>;
 macro_rules! iterator {
     ($doc:literal $name:ident<$($a:lifetime)?>($chain:ty $(, $len:ident)?) -> $item:ty, |$entry:pat_param| $value:expr) => {
         #[doc = $doc]
-        #[derive(Debug)]
         pub struct $name<$($a,)? K, V> {
             pub(super) chain: $chain,
             $(pub(super) $len: usize,)?
