@@ -24,9 +24,9 @@ const BUDGETS: [(&str, u64); 15] = [
     ("clippy", 150),
     ("optimized-tests", 700),
     ("elections", 70),
-    ("seeds", 200),
-    ("scenarios", 200),
-    ("planted", 100),
+    ("seeds", 330),
+    ("scenarios", 70),
+    ("planted", 120),
     ("macos", 80),
     ("build", 250),
 ];
