@@ -11,14 +11,13 @@ use chronik_admin::{Client, Topic};
 use chronik_runtime::tasks::Tasks;
 use chronik_types::{NodeId, SortedMap, SortedSet};
 
-use crate::check::recovery::Backup;
 use crate::coverage::Coverage;
 use crate::draw::Draw;
 use crate::excuses::Excuses;
 use crate::layout::Layout;
-use crate::ledger::Shared;
+use crate::ledger::{Ending, Shared};
 use crate::load::wire::Wire;
-use crate::settings::Settings;
+use crate::settings::{Overrides, Settings};
 use crate::site::{Site, User};
 use crate::standby::Standby;
 use crate::terminal::{self, Apis, Terminal};
@@ -98,6 +97,20 @@ pub(crate) struct Operator {
     /// The file of each registered schema, by id.
     pub(crate) schemas: SortedMap<i64, String>,
     pub(crate) backup: Option<Backup>,
+}
+
+/// What the operator knew when he took a backup.
+pub(crate) struct Backup {
+    pub(crate) taken_ms: i64,
+    pub(crate) round: u32,
+    pub(crate) topics: Vec<Topic>,
+    pub(crate) settings: Overrides,
+    /// The serial numbers of the records that had an offset.
+    pub(crate) stored: SortedSet<usize>,
+    pub(crate) endings: Vec<Ending>,
+    pub(crate) schemas: SortedMap<i64, String>,
+    pub(crate) schema_ids: SortedMap<String, i32>,
+    pub(crate) lost_dirs: SortedMap<NodeId, Vec<String>>,
 }
 
 /// What the next check must know, besides the settings and the excuses.

@@ -15,7 +15,7 @@ mod key_order;
 mod pauses;
 mod queues;
 pub(crate) mod records;
-pub(crate) mod recovery;
+mod recovery;
 mod schedules;
 mod table_rows;
 mod tables;

@@ -18,7 +18,7 @@ use super::tables::Tables;
 use crate::excuses::{ALL, CATALOG, Excuse, SCHEMAS, TABLES};
 use crate::ledger::{Ending, Ledger, Sent};
 use crate::load::tables::Seen;
-use crate::operator::{BOUND, Operator};
+use crate::operator::{BOUND, Backup, Operator};
 use crate::settings::{Level, Overrides, Settings, TIERING};
 use crate::site::User;
 
@@ -26,20 +26,6 @@ use crate::site::User;
 const DELETING_TIME: Duration = Duration::from_secs(5);
 /// A segment may have a marker or an aborted record that is so much younger than its last visible one.
 const SEGMENT_SPAN_MS: i64 = 4000;
-
-/// What the operator knew when he took a backup.
-pub(crate) struct Backup {
-    taken_ms: i64,
-    round: u32,
-    topics: Vec<Topic>,
-    settings: Overrides,
-    /// The serial numbers of the records that had an offset.
-    stored: SortedSet<usize>,
-    endings: Vec<Ending>,
-    schemas: SortedMap<i64, String>,
-    schema_ids: SortedMap<String, i32>,
-    lost_dirs: SortedMap<NodeId, Vec<String>>,
-}
 
 /// What the replicas of a partition serve.
 #[derive(Default)]
@@ -246,7 +232,8 @@ impl Operator {
         self.resume_clients();
         self.read_tables();
         self.expect_service()?;
-        let (before, tables) = (self.holdings()?, self.append_tables());
+        let before = self.holdings()?;
+        let tables = self.append_tables();
         self.client.sleep(DELETING_TIME);
         self.check_records(false)?;
         let after = self.holdings()?;
