@@ -153,7 +153,8 @@ def test_all_controllers_are_lost_and_one_broker(servers):
     site.check()
     site.run("chronik topic alter orders --set cleanup.policy=compact --yes")
     site.run("chronik acl add alice all topic:orders")
-    proc.eventually(lambda: assert_contains(site.follow("--confirm", expect="failure"), "orders: offsets", "compaction"))
+    listed = ["orders: offsets", "compaction"]
+    proc.eventually(lambda: assert_contains(site.follow("--confirm", expect="failure"), *listed))
 
 
 @pytest.mark.long
