@@ -14,21 +14,21 @@ use crate::step::Cost;
 
 /// The CPU seconds of each step after a change in the lowest crate, on the machine of docs/design/build.md.
 const BUDGETS: [(&str, u64); 15] = [
-    ("test", 330),
+    ("test", 550),
     ("tidy", 30),
     ("format", 10),
     ("deny", 10),
-    ("ship", 110),
-    ("helm", 70),
-    ("clients", 800),
-    ("clippy", 150),
-    ("optimized-tests", 700),
-    ("elections", 70),
+    ("ship", 60),
+    ("helm", 40),
+    ("clients", 600),
+    ("clippy", 380),
+    ("optimized-tests", 470),
+    ("elections", 40),
     ("seeds", 330),
     ("scenarios", 70),
     ("planted", 120),
     ("macos", 80),
-    ("build", 250),
+    ("build", 10),
 ];
 /// The size of the development build in MB, which is the same on every machine of a kind.
 const BINARY_MB: u64 = 230;
