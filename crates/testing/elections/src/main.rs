@@ -142,6 +142,9 @@ fn scenarios() -> Vec<Scenario> {
             }
         }
     }
+    for has_elr in [true, false] {
+        all.push(Scenario { has_elr, is_unclean: false, min_isr: 1, factor: 1, kafka_brokers: Set::EMPTY });
+    }
     all
 }
 

@@ -259,7 +259,8 @@ impl Model {
             steps.push(Step::NewController { is_kafka: true });
             steps.extend(self.scenario.kafka_brokers.is_empty().then_some(Step::RecoverQuorum));
         }
-        steps.extend((1..=replicas.len()).filter(|min_isr| *min_isr != now.min_isr).map(Step::SetMinIsr));
+        let minimums = 1..=replicas.len().max(2);
+        steps.extend(minimums.filter(|min_isr| *min_isr != now.min_isr).map(Step::SetMinIsr));
         if (now.adding | now.removing).is_empty() {
             let targets =
                 now.registered.subsets().filter(|it| it.len() > 1 && *it != replicas && !is_recovered);

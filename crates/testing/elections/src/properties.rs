@@ -150,7 +150,9 @@ pub fn check_election(scenario: Scenario, state: &State, election: &Election) ->
     if state.is_kafka {
         let is_clean = (before.isr | before.elr).has(leader);
         let is_guess = before.last_known.has(leader) && before.elr.is_empty();
-        let is_safe = (is_clean && scenario.has_elr && !history.misleading.has(leader))
+        // Had Kafka always ruled, it would also have elected a replica that was the only one with the records.
+        let had_others = !(history.complete - Set::of(leader)).is_empty() || scenario.factor > 1;
+        let is_safe = (is_clean && scenario.has_elr && !history.misleading.has(leader) && had_others)
             || ((is_clean || is_guess) && !history.lost.has(leader));
         return fails_if(is_safe, Violation::LossOnTheWayBack);
     }

@@ -19,10 +19,10 @@ const ACTIONS: usize = 9;
 /// A trace in JSON, and the kinds of step that it has.
 type Trace = (Value, SortedSet<String>);
 
-/// Returns `count` traces of the scenarios that have no Kafka broker.
+/// Returns `count` traces of the scenarios that have several replicas, and no Kafka broker.
 pub fn choose(scenarios: &[Scenario], count: usize) -> Vec<Value> {
     let mut traces: Vec<Trace> = Vec::new();
-    for &scenario in scenarios.iter().filter(|scenario| scenario.kafka_brokers.is_empty()) {
+    for &scenario in scenarios.iter().filter(|it| it.factor > 1 && it.kafka_brokers.is_empty()) {
         let mut models =
             [Scenario { kafka_brokers: BROKERS, ..scenario }, scenario].map(|it| Model::new(it, WRITES_MAX));
         for _ in 0..WALKS {
