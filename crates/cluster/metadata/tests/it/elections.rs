@@ -21,9 +21,13 @@ enum End {
 
 /// Returns three Chronik brokers and one partition with these replicas.
 fn cluster(replicas: &[i32], min_isr: &str, has_elr: bool) -> Cluster {
-    let mut cluster = Cluster::unformed();
     let mut levels = InitialLevels::default();
     levels.set(ELIGIBLE_LEADER_REPLICAS_VERSION, has_elr.into()).unwrap();
+    cluster_at(&levels, replicas, min_isr)
+}
+
+fn cluster_at(levels: &InitialLevels, replicas: &[i32], min_isr: &str) -> Cluster {
+    let mut cluster = Cluster::unformed();
     cluster.ask(Activate { bootstrap: levels.records() });
     for id in 1..=3 {
         cluster.start(id, registration(id));
@@ -392,6 +396,17 @@ fn a_damaged_log_gives_way_to_a_verified_one_whatever_it_claims() {
     cluster.start_after(End::Killed, &[2]);
     cluster.send(0, 1, LogReport { end: Some(log(-1, 900)), is_damaged: true, ..cluster.empty_report() });
     assert_eq!(cluster.report(0, &[(2, 0, 100), (3, 0, 100)]), 2);
+}
+
+#[test]
+fn a_damaged_log_gives_way_after_a_clean_stop_where_it_cannot_be_reported_as_lost() {
+    let mut cluster = cluster_at(&InitialLevels::of(MetadataVersion::MIN), &[1, 2], "2");
+    let brokers = [1, 2].map(|id| (NodeId(id), cluster.epoch(id))).to_vec();
+    cluster.ask(FenceBrokers { brokers }).unwrap();
+    assert_eq!(*cluster.partition("t", 0).isr, nodes(&[2]));
+    cluster.start_after(End::Clean, &[2, 1]);
+    cluster.send(0, 2, LogReport { end: Some(log(-1, 51)), is_damaged: true, ..cluster.empty_report() });
+    assert_eq!(cluster.report(0, &[(1, 0, 100)]), 1);
 }
 
 #[test]

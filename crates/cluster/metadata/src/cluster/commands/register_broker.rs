@@ -83,7 +83,10 @@ fn end_of_previous_incarnation(
     previous: Option<&Broker>,
 ) -> Event {
     let has_elr = context.state.feature_level(ELIGIBLE_LEADER_REPLICAS_VERSION) > 0;
-    let is_clean = previous.is_some_and(|it| it.epoch == command.previous_epoch);
+    // Below 3.7-IV2 a broker cannot report a damaged log as lost, so only a comparison keeps that from leading.
+    let may_hide_damage =
+        previous.is_some_and(Broker::reports_logs) && !context.state.metadata_version().has_directories();
+    let is_clean = previous.is_some_and(|it| it.epoch == command.previous_epoch) && !may_hide_damage;
     let is_killed = previous.is_some_and(|it| it.epoch == command.killed_epoch);
     if is_clean || (is_killed && chronik_types::planted!(TrustKilledReplica)) {
         Event::Gone(vec![command.id])
