@@ -144,6 +144,8 @@ fn scenarios() -> Vec<Scenario> {
     }
     for has_elr in [true, false] {
         all.push(Scenario { has_elr, is_unclean: false, min_isr: 1, factor: 1, kafka_brokers: Set::EMPTY });
+        let kafka_brokers = Set::of(1) | Set::of(2);
+        all.push(Scenario { has_elr, is_unclean: false, min_isr: 2, factor: 2, kafka_brokers });
     }
     all
 }

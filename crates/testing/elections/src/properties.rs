@@ -203,7 +203,9 @@ pub fn check_election(scenario: Scenario, state: &State, election: &Election) ->
         );
     }
     // Kafka's controller does not note which replicas were in sync, so after it Chronik may know no more than Kafka.
-    let is_excused = history.has_kafka_ruled && kafkas.is_some();
+    // Nor does it among Kafka's brokers, which show no logs.
+    let are_all_kafka = (after.replicas.set() - scenario.kafka_brokers).is_empty();
+    let is_excused = (history.has_kafka_ruled || are_all_kafka) && kafkas.is_some();
     let is_promised = |record: u8| history.lost.len() < history.min_isr[record as usize];
     fails_if(
         !is_excused && (scenario.has_elr && !scenario.is_unclean) && dropped.iter().any(is_promised),
