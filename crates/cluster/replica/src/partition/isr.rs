@@ -1,8 +1,8 @@
 //! ISR changes: the leader proposes them and the controller decides (KIP-497).
 //!
-//! Each partition has at most one proposal in flight. A rejected proposal is dropped, or stays pending until the
-//! metadata image brings the change that caused the rejection. This way the high watermark never passes a replica that
-//! the controller may have added to the ISR.
+//! Each partition has at most one proposal in flight. It stays pending until the metadata image brings a change, unless
+//! the controller has certainly made none. So the high watermark never passes a replica that may be in the ISR, and a
+//! leader never has an ISR without the `min.insync.replicas` under which the controller has accepted it.
 
 use std::time::Duration;
 
@@ -78,12 +78,7 @@ impl Partition {
     }
 
     /// Applies the controller's response to a proposal made in `epoch`. Returns whether the proposal should be retried.
-    pub fn proposal_answered(
-        &self,
-        epoch: LeaderEpoch,
-        answer: Result<(PartitionEpoch, Nodes), ErrorCode>,
-        now: Duration,
-    ) -> bool {
+    pub fn proposal_answered(&self, epoch: LeaderEpoch, answer: Result<PartitionEpoch, ErrorCode>) -> bool {
         let mut state = self.state.lock();
         let state = &mut *state;
         if state.leader_epoch != epoch {
@@ -91,13 +86,11 @@ impl Partition {
         }
         let Role::Leader(leading) = &mut state.role else { return false };
         match answer {
-            Ok((partition_epoch, isr)) => {
-                let others: Nodes = leading.others.iter().map(|replica| replica.id).collect();
+            Ok(partition_epoch) => {
                 if partition_epoch == state.partition_epoch && leading.proposed.take().is_some() {
                     // The controller made no change.
                     state.notify_watches(PartitionEvent::Changed);
                 }
-                state.apply_isr(partition_epoch, isr, &others, now, &self.metrics);
                 false
             }
             Err(

@@ -385,7 +385,7 @@ impl State {
     }
 
     /// Applies the controller's ISR, from the metadata image or from the response to a proposal.
-    pub(super) fn apply_isr(
+    fn apply_isr(
         &mut self,
         epoch: PartitionEpoch,
         isr: Nodes,

@@ -329,8 +329,8 @@ fn acks_all_needs_enough_in_sync_before_and_after() {
     assert!(fetch(&leader, 2, 0, 2, 0).unwrap());
     let proposal = leader.propose(OWN, Duration::ZERO, LAG_MAX).unwrap();
     assert_eq!(proposal.isr, [OWN, (chronik_types::NodeId(2), BrokerEpoch(20))]);
-    let joined = Ok((PartitionEpoch(3), nodes(&[1, 2])));
-    assert!(!leader.proposal_answered(LeaderEpoch(0), joined, Duration::ZERO));
+    assert!(!leader.proposal_answered(LeaderEpoch(0), Ok(PartitionEpoch(3))));
+    lead(&leader, 0, 3, &[1, 2]);
     assert_eq!((mark(&leader), wait.outcome()), (2, Some(ErrorCode::None)));
 }
 
@@ -349,9 +349,11 @@ fn a_lagging_replica_leaves_the_isr_and_comes_back() {
     assert_eq!(proposal.isr.iter().map(|(id, _)| id.0).collect::<Vec<_>>(), [1, 2]);
     assert_eq!(leader.propose(OWN, again, LAG_MAX), None, "one at a time");
     assert_eq!(mark(&leader), 0, "a replica that may still be in sync counts");
-    assert!(leader.proposal_answered(LeaderEpoch(0), Err(ErrorCode::RequestTimedOut), now));
+    assert!(leader.proposal_answered(LeaderEpoch(0), Err(ErrorCode::RequestTimedOut)));
     assert_eq!(leader.repropose(OWN), Some(proposal));
-    leader.proposal_answered(LeaderEpoch(0), Ok((PartitionEpoch(1), nodes(&[1, 2]))), now);
+    leader.proposal_answered(LeaderEpoch(0), Ok(PartitionEpoch(1)));
+    assert_eq!(mark(&leader), 0, "the metadata may bring a higher min.insync.replicas first");
+    lead(&leader, 0, 1, &[1, 2]);
     assert_eq!(mark(&leader), 1);
     assert!(!fetch(&leader, 3, 0, 0, 41).unwrap());
     assert!(fetch(&leader, 3, 0, 1, 41).unwrap());
@@ -360,7 +362,7 @@ fn a_lagging_replica_leaves_the_isr_and_comes_back() {
     leader.sync(&at_once());
     fetch(&leader, 2, 0, 2, 42).unwrap();
     assert_eq!(mark(&leader), 1, "a proposed replica counts");
-    leader.proposal_answered(LeaderEpoch(0), Err(ErrorCode::IneligibleReplica), again);
+    leader.proposal_answered(LeaderEpoch(0), Err(ErrorCode::IneligibleReplica));
     leader.note_broker(chronik_types::NodeId(3), None);
     assert_eq!(mark(&leader), 2);
 }
@@ -391,7 +393,7 @@ fn a_replica_that_does_not_fetch_stays_out_of_sync() {
     let now = Duration::from_secs(31);
     let again = Duration::from_secs(32);
     assert_eq!(leader.propose(OWN, now, LAG_MAX).unwrap().isr, [OWN]);
-    leader.proposal_answered(LeaderEpoch(0), Ok((PartitionEpoch(1), nodes(&[1]))), now);
+    lead(&leader, 0, 1, &[1]);
     assert_eq!(mark(&leader), 1, "too few are in sync");
     assert_eq!(leader.propose(OWN, again, LAG_MAX), None);
     assert!(!fetch(&leader, 2, 0, 1, 33).unwrap(), "it lives, and lags");

@@ -128,7 +128,6 @@ async fn once(
             ByKey::default()
         }
     };
-    let now = replicas.cluster.env.elapsed();
     let mut again = ByKey::default();
     let changed = answers.values().filter(|answer| answer.is_ok()).count();
     if changed > LOGGED_MAX {
@@ -147,7 +146,7 @@ async fn once(
             ),
             Err(code) => tracing::debug!(partition = %partition.name, %code, "proposal of in-sync replicas"),
         }
-        if partition.proposal_answered(proposal.leader_epoch, answer, now)
+        if partition.proposal_answered(proposal.leader_epoch, answer.map(|(epoch, _)| epoch))
             && let Some(proposal) = partition.repropose(own(replicas))
         {
             again.insert(key, (partition, proposal));

@@ -49,7 +49,7 @@ fn whatever_lets_a_follower_join_notifies_its_session() {
     assert!(read(&leader, third(30, true), 0).may_expand);
 
     leader.propose(OWN, Duration::ZERO, LAG_MAX).unwrap();
-    leader.proposal_answered(LeaderEpoch(0), Err(ErrorCode::IneligibleReplica), Duration::ZERO);
+    leader.proposal_answered(LeaderEpoch(0), Err(ErrorCode::IneligibleReplica));
     assert!(is_notified(), "the proposal is refused");
 
     leader.note_broker(NodeId(3), Some(BrokerEpoch(30)));
