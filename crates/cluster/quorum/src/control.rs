@@ -140,7 +140,8 @@ impl Quorum {
         }
         self.fence_expired(&mut state);
         let is_waiting = |it: &ActiveController| {
-            it.sessions.is_calling_roll()
+            // A roll call cannot begin between the steps of a command.
+            (it.sessions.is_calling_roll() || it.leader.is_busy())
                 && it
                     .state()
                     .broker(id)

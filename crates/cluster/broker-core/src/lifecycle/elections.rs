@@ -80,7 +80,7 @@ impl Lifecycle {
                 && (self.replicas.unserved.has_closed_log(key) || self.replicas.awaits_bucket(key))
         };
         let report = |(topic, index, registered): Located<'_>| {
-            let partition = self.replicas.partitions.get(topic.id, index);
+            let partition = self.replicas.partitions.get(topic.id, index).filter(|it| !it.dir().is_offline());
             let end = partition.as_ref().and_then(|partition| partition.log_end());
             let damaged_end = self.replicas.unserved.damaged_end((topic.id, index));
             ReplicaLogEnd {

@@ -70,11 +70,9 @@ impl Reconcile {
     pub(crate) fn close_damaged(&mut self, id: TopicId, index: PartitionIndex, at: Offset) {
         let Some(image) = self.image.clone() else { return };
         let Some(topic) = image.state.topic(id) else { return };
-        // Where the metadata has no directories, a leader cannot tell the controller, so it serves what it can.
-        let can_resign = image.state.metadata_version().has_directories();
-        let can_be_replaced = topic.partition(index).is_some_and(|partition| {
-            partition.replicas.len() > 1 && (can_resign || partition.leader != self.node)
-        });
+        // Where the metadata has no directories, a replica cannot tell the controller, so it serves what it can.
+        let can_be_replaced = image.state.metadata_version().has_directories()
+            && topic.partition(index).is_some_and(|partition| partition.replicas.len() > 1);
         let Some(partition) = self.partitions.get(id, index) else { return };
         let Some(checkpoint) = partition.checkpoint() else { return };
         if !can_be_replaced {

@@ -6,7 +6,9 @@
 //!   while another replica leads. Otherwise it would hand out used offsets again, or become the leader and truncate the
 //!   others.
 
-use chronik_metadata::cluster::{LOST_DIRECTORY, Partition as Registered, RESERVED_DIRECTORIES, Topic};
+use chronik_metadata::cluster::{
+    LOST_DIRECTORY, Partition as Registered, RESERVED_DIRECTORIES, Topic, UNAVAILABLE_DIRECTORY,
+};
 use chronik_metadata::image::MetadataImage;
 use chronik_replica::partition::Partition;
 use chronik_replica::settings::Settings;
@@ -65,9 +67,11 @@ impl Reconcile {
     }
 
     /// For a replica whose log was not found: the directory that should have it, if the broker has no such directory.
-    /// That is the one that the controller has for it, or one that it has moved to since.
+    /// That is the one that the controller has for it, or one that it has moved to since. A replica that was reported as
+    /// unavailable may have been in any directory.
     pub(super) fn missing_directory(&self, key: Key, registered: &Registered) -> Option<Uuid> {
-        let assigned = registered.directory(self.node).filter(|id| *id >= RESERVED_DIRECTORIES);
+        let assigned = registered.directory(self.node);
+        let assigned = assigned.filter(|id| *id >= RESERVED_DIRECTORIES || *id == UNAVAILABLE_DIRECTORY);
         let moved_to = self.markers.of(key).iter().map(|marker| marker.to);
         assigned.into_iter().chain(moved_to).find(|id| !self.has_directory(*id))
     }

@@ -121,16 +121,16 @@ impl Machine for ClusterMachine {
     type Reply = CommandReply;
 
     fn decide(&self, at: DecisionContext, command: Command) -> Decision<Change, CommandReply> {
-        commands::decide(
-            &Context {
-                options: &self.options,
-                state: &self.state,
-                load: &self.load,
-                reports: &self.reports,
-                at,
-            },
-            command,
-        )
+        let context = Context {
+            options: &self.options,
+            state: &self.state,
+            load: &self.load,
+            reports: &self.reports,
+            at,
+        };
+        let mut decision = commands::decide(&context, command);
+        commands::keep_last_in_sync(&context, &mut decision.changes);
+        decision
     }
 
     fn apply(&mut self, change: &Change) {

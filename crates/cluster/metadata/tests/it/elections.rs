@@ -1,5 +1,6 @@
 //! Elections by a comparison of logs, one example for each rule. `cargo elections` checks them in every state.
 
+use chronik_config::AlterOp;
 use chronik_metadata::cluster::*;
 use chronik_metadata::records::{Change, ConfigRecord, FeatureRangeRecord, PartitionChangeRecord};
 use chronik_types::{BrokerEpoch, LeaderEpoch, Millis, NodeId, Offset, PartitionIndex};
@@ -439,4 +440,38 @@ fn the_feature_stays_on_while_a_partition_has_eligible_replicas() {
     assert!(format!("{:?}", cluster.ask(switch_off.clone())).contains("t-0 has fewer than"));
     assert_eq!(cluster.propose(0, &[1, 2]), None);
     cluster.ask(switch_off).unwrap();
+}
+
+#[test]
+fn a_single_replica_leads_again_after_its_lists_were_cleared() {
+    let mut cluster = cluster(&[1], "1", true);
+    cluster.ask(FenceBrokers { brokers: vec![(NodeId(1), cluster.epoch(1))] }).unwrap();
+    cluster.set("min.insync.replicas", "2");
+    assert!(cluster.partition("t", 0).rare.elr.is_empty(), "Kafka's controller must find no stale ELR");
+    cluster.start_after(End::Clean, &[1]);
+    assert_eq!(cluster.report(0, &[(1, 0, 10)]), 1);
+}
+
+#[test]
+fn one_request_that_clears_an_elr_twice_keeps_the_last_in_sync_replicas() {
+    let mut cluster = cluster(&[1, 2], "2", true);
+    assert_eq!(cluster.propose(0, &[1]), None);
+    let set = |value: &str| vec![(name("min.insync.replicas"), AlterOp::Set, Some(name(value)))];
+    let all_brokers = ConfigResource { kind: ResourceKind::Broker, name: name("") };
+    let resources = vec![(ConfigResource::topic(name("t")), set("3")), (all_brokers, set("4"))];
+    cluster.ask(AlterConfigs { principal: None, resources, validate_only: false });
+    assert!(cluster.partition("t", 0).rare.elr.is_empty());
+    assert!(cluster.partition("t", 0).was_in_sync(NodeId(2)));
+}
+
+#[test]
+fn a_broker_that_reports_no_log_is_awaited_for_one_session() {
+    let mut cluster = cluster(&[1, 2, 3], "1", false);
+    cluster.set("unclean.leader.election.enable", "true");
+    assert_eq!(cluster.propose(0, &[1]), None);
+    cluster.ask(FenceBrokers { brokers: vec![(NodeId(1), cluster.epoch(1))] }).unwrap();
+    for now in (0..=SESSION_MS).step_by(1000) {
+        cluster.send(now, 3, cluster.empty_report());
+        assert_eq!(cluster.report(now, &[(2, 0, 10)]), if now < SESSION_MS { -1 } else { 2 });
+    }
 }

@@ -9,7 +9,7 @@ use chronik_config::{
     AlterOp, Altered, ConfigError, Resource, ShareConfig, ShareGroupConfig, TopicChange, alter, check_change,
     check_supported,
 };
-use chronik_types::{ErrorCode, NodeId};
+use chronik_types::{ErrorCode, NodeId, SortedSet};
 
 use super::policy::{Policy, Resize};
 use super::{
@@ -20,7 +20,7 @@ use super::{each_once, too_old};
 use crate::cluster::configuration;
 use crate::cluster::leadership::TopicRules;
 use crate::cluster::{ConfigResource, ELIGIBLE_LEADER_REPLICAS_VERSION, ResourceKind, check_topic_name};
-use crate::records::{ClearElrRecord, ConfigRecord, Name, PartitionChangeRecord};
+use crate::records::{ClearElrRecord, ConfigRecord, Name, PartitionChangeRecord, Record};
 
 /// The maximum length of a value in bytes: the most that a string can hold in older protocol versions.
 pub(super) const VALUE_MAX: usize = 32_767;
@@ -160,11 +160,7 @@ pub(super) fn accept(
         changes.extend(super::mirror_settings::apply_topic_settings(context, policy, &overrides)?);
         changes.extend(super::follow_groups::forget_copies(context, &overrides));
     }
-    if let Some(clear) = clears_elr {
-        let kept = keep_last_in_sync(context, resource, &changes);
-        changes.push(clear);
-        changes.extend(kept);
-    }
+    changes.extend(clears_elr);
     Ok(changes)
 }
 
@@ -208,36 +204,39 @@ fn check_min_insync_replicas(
     }
 }
 
-/// Returns the records that restate the last in-sync replicas of the partitions that cannot commit after `changes`.
-fn keep_last_in_sync(context: &Context<'_>, resource: &ConfigResource, changes: &[Change]) -> Vec<Change> {
+/// If a decision clears ELRs, adds the records that restate the last in-sync replicas of the partitions that cannot commit
+/// afterwards.
+pub(crate) fn keep_last_in_sync(context: &Context<'_>, changes: &mut Vec<Change>) {
+    let cleared_topic = |change: &Change| match &change.record {
+        Record::ClearElr(clear) => Some(clear.topic_name.clone()),
+        _ => None,
+    };
+    let cleared: SortedSet<Name> = changes.iter().filter_map(cleared_topic).collect();
+    if cleared.is_empty() {
+        return;
+    }
     let mut state = context.state.clone();
-    state.apply_all(changes);
+    changes.iter().filter(|change| cleared_topic(change).is_none()).for_each(|change| state.apply(change));
     let after = Context { state: &state, ..*context };
     let topic_rules = TopicRules::open(&after);
-    let mut kept = Vec::new();
-    for topic in state.topics().filter(|it| resource.kind != ResourceKind::Topic || it.name == resource.name)
-    {
+    // An empty name stands for all topics.
+    for topic in state.topics().filter(|it| cleared.contains("") || cleared.contains(&it.name)) {
         for (index, partition) in topic.partitions.iter().filter(|(_, it)| it.has_eligibility()) {
             let rules = topic_rules.of(topic, partition);
             if partition.has_leader() && partition.isr.len() >= rules.commit_size {
                 continue;
             }
             let members = partition.replicas.iter().copied().filter(|id| partition.was_in_sync(*id));
-            // Without logs to compare, only these lists can elect. Without a leader, they stay true.
-            let keeps_lists = !rules.compares && !partition.has_leader();
             let record = PartitionChangeRecord {
                 partition_id: *index,
                 topic_id: topic.id,
-                eligible_leader_replicas: keeps_lists.then(|| partition.rare.elr.to_vec()),
-                last_known_elr: keeps_lists.then(|| partition.rare.last_known_elr.to_vec()),
                 last_in_sync: members.clone().collect(),
                 unverified_replicas: members.filter(|id| !partition.is_complete(*id)).collect(),
                 ..Default::default()
             };
-            kept.push(Change::versioned(record, rules.version));
+            changes.push(Change::versioned(record, rules.version));
         }
     }
-    kept
 }
 
 pub(super) fn refused(error: ConfigError) -> CommandError {

@@ -31,7 +31,7 @@ pub(super) fn decide(context: &Context<'_>, _: BalanceLeaders) -> Decision<Chang
     let elections = context.state.imbalanced().filter_map(|(topic, index, partition)| {
         elect(context, &topic_rules, Election::Preferred, topic, index, partition).ok()
     });
-    let mut changes: Vec<Change> = elections.take(ELECTIONS_MAX + 1).collect();
+    let mut changes: Vec<Change> = elections.flatten().take(ELECTIONS_MAX + 1).collect();
     let more = changes.len() > ELECTIONS_MAX;
     changes.truncate(ELECTIONS_MAX);
     let elected = Elected { partitions: changes.len(), more };

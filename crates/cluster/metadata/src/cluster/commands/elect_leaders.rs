@@ -3,11 +3,13 @@
 //! If the request names partitions, each gets a result, even if it needs no election. If it asks for all partitions,
 //! only those that needed an election are listed.
 
+use std::sync::Arc;
+
 use chronik_types::{ErrorCode, PartitionIndex, SortedSet};
 
-use super::find_partition;
 use super::{Change, CommandError, Context, Decision};
-use crate::cluster::leadership::{Rules, Target, TopicRules, compare, may_lead};
+use super::{elect_most_complete, find_partition};
+use crate::cluster::leadership::{Rules, Target, TopicRules, may_lead};
 use crate::cluster::{Partition, Topic};
 use crate::records::Name;
 
@@ -56,7 +58,7 @@ fn named(
                 }
                 elect(context, &topic_rules, election, topic, index, partition)
             });
-            (index, result.map(|change| changes.push(change)))
+            (index, result.map(|change| changes.extend(change)))
         });
         let elected = elected.collect();
         results.push((name, elected));
@@ -72,7 +74,7 @@ fn all(context: &Context<'_>, election: Election) -> Decision<Change, ElectionRe
     for (topic, index, partition) in context.state.imbalanced() {
         let result = match elect(context, &topic_rules, election, topic, index, partition) {
             Err(refused) if refused.code == ErrorCode::ElectionNotNeeded => continue,
-            result => result.map(|change| changes.push(change)),
+            result => result.map(|change| changes.extend(change)),
         };
         match results.last_mut() {
             Some((name, elected)) if *name == topic.name => elected.push((index, result)),
@@ -82,15 +84,15 @@ fn all(context: &Context<'_>, election: Election) -> Decision<Change, ElectionRe
     Decision { changes, reply: results }
 }
 
-/// The change that gives one partition a leader (`ReplicationControlManager.electLeader`).
+/// The changes that give one partition a leader (`ReplicationControlManager.electLeader`).
 pub(super) fn elect(
     context: &Context<'_>,
     topic_rules: &TopicRules<'_>,
     election: Election,
-    topic: &Topic,
+    topic: &Arc<Topic>,
     index: PartitionIndex,
     partition: &Partition,
-) -> Result<Change, CommandError> {
+) -> Result<Vec<Change>, CommandError> {
     let needed = match election {
         Election::Preferred => !partition.is_led_by_preferred(),
         Election::Unclean => !partition.has_leader(),
@@ -99,15 +101,19 @@ pub(super) fn elect(
         return Err(not_needed());
     }
     let rules = Rules { unclean: election == Election::Unclean, ..topic_rules.of(topic, partition) };
-    let acceptable = |node| may_lead(context, partition, node);
-    let change = |target: Target<'_>| target.change(topic.id, index, &rules, &acceptable);
-    let elected = match election {
-        Election::Preferred => change(Target::of(partition).preferred_first()),
-        Election::Unclean if !rules.compares => change(Target::of(partition)),
-        Election::Unclean => compare(context, &rules, (topic.id, index), partition, true)
-            .and_then(|winner| change(Target::of(partition).led_by(winner))),
+    let changes = match election {
+        Election::Preferred => {
+            let acceptable = |node| may_lead(context, partition, node);
+            Vec::from_iter(Target::of(partition).preferred_first().change(
+                topic.id,
+                index,
+                &rules,
+                &acceptable,
+            ))
+        }
+        Election::Unclean => elect_most_complete::elect(context, &rules, (topic, index, partition), true),
     };
-    elected.ok_or_else(|| none(election))
+    if changes.is_empty() { Err(none(election)) } else { Ok(changes) }
 }
 
 // Each refusal needs a message: without one, Kafka's tools print the same exception several times.

@@ -4,8 +4,8 @@
 use chronik_types::PartitionEpoch;
 
 use super::{Change, Context, Decision};
-use crate::cluster::leadership::{Target, TopicRules, compare, may_lead};
-use crate::cluster::{Partition, PartitionKey};
+use crate::cluster::leadership::{Rules, Target, TopicRules, compare, may_lead};
+use crate::cluster::{Located, Partition, PartitionKey};
 use crate::records::Record;
 
 /// Elects the most complete replica of each of these partitions that has no leader and need not wait any longer. One
@@ -17,27 +17,39 @@ pub struct ElectMostComplete {
 
 pub(super) fn decide(context: &Context<'_>, command: ElectMostComplete) -> Decision<Change, ()> {
     let topic_rules = TopicRules::open(context);
+    let found = command.partitions.into_iter().filter_map(|key| context.state.find(key));
+    let changes = found
+        .filter(|(.., partition)| !partition.has_leader())
+        .flat_map(|it @ (topic, _, partition)| elect(context, &topic_rules.of(topic, partition), it, false));
+    Decision { changes: changes.collect(), reply: () }
+}
+
+/// Returns the changes that give a partition without a leader one, or none if it must wait. `is_forced`: an operator has
+/// asked for an unclean election.
+pub(super) fn elect(
+    context: &Context<'_>,
+    rules: &Rules,
+    (topic, index, partition): Located<'_>,
+    is_forced: bool,
+) -> Vec<Change> {
     let mut changes = Vec::new();
-    for key in command.partitions {
-        let Some((topic, index, partition)) = context.state.find(key).filter(|(.., it)| !it.has_leader())
-        else {
-            continue;
+    let mut target = Target::of(partition);
+    if rules.compares {
+        let Some(winner) = compare(context, rules, (topic.id, index), partition, is_forced) else {
+            return changes;
         };
-        let rules = topic_rules.of(topic, partition);
-        let mut target = Target::of(partition);
-        if rules.compares {
-            let Some(winner) = compare(context, &rules, key, partition, false) else { continue };
-            // A mirror may have skipped more epochs than the margin of a recovery.
-            if winner.epoch > partition.leader_epoch {
-                let partition_epoch = PartitionEpoch(partition.partition_epoch.0.wrapping_add(1));
-                let raised = Partition { leader_epoch: winner.epoch, partition_epoch, ..partition.clone() };
-                changes.push(raised.to_change(topic.id, index, context.state.metadata_version()));
-            }
-            target = target.led_by(winner);
+        // A mirror may have skipped more epochs than the margin of a recovery.
+        if winner.epoch > partition.leader_epoch {
+            let partition_epoch = PartitionEpoch(partition.partition_epoch.0.wrapping_add(1));
+            let raised = Partition { leader_epoch: winner.epoch, partition_epoch, ..partition.clone() };
+            changes.push(raised.to_change(topic.id, index, context.state.metadata_version()));
         }
-        let change = target.change(topic.id, index, &rules, &|id| may_lead(context, partition, id));
-        let elects = |it: &Change| matches!(&it.record, Record::PartitionChange(it) if it.leader.0 >= 0);
-        changes.extend(change.filter(elects));
+        target = target.led_by(winner);
     }
-    Decision { changes, reply: () }
+    // A change of `min.insync.replicas` clears the last leader, but a single replica can have had no other.
+    let rules = Rules { unclean: rules.unclean || partition.replicas.len() == 1, ..*rules };
+    let change = target.change(topic.id, index, &rules, &|id| may_lead(context, partition, id));
+    let elects = |it: &Change| matches!(&it.record, Record::PartitionChange(it) if it.leader.0 >= 0);
+    changes.extend(change.filter(elects));
+    changes
 }

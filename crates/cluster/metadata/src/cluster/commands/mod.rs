@@ -61,6 +61,7 @@ use crate::records::FeatureRangeRecord;
 pub use activate::{Activate, Activated, InitialLevels};
 pub use allocate_producer_ids::{AllocateProducerIds, PRODUCER_ID_BLOCK, ProducerIdBlock};
 pub use alter_client_quotas::{AlterClientQuotas, QuotaValues};
+pub(crate) use alter_configs::keep_last_in_sync;
 pub use alter_configs::{AlterConfigs, ConfigChange, ConfigResults};
 pub use alter_mirror::AlterMirror;
 pub use alter_partition::{AlterPartition, PartitionState, ProposedIsr};

@@ -12,7 +12,9 @@ use super::next_step::{Outcome, with_partitions};
 use super::{CommandError, Context, Decision};
 use super::{check_features, supported_levels};
 use crate::cluster::leadership::Event;
-use crate::cluster::{Broker, ELIGIBLE_LEADER_REPLICAS_VERSION, METADATA_VERSION, RESERVED_DIRECTORIES};
+use crate::cluster::{
+    Broker, CHRONIK_FEATURE, ELIGIBLE_LEADER_REPLICAS_VERSION, METADATA_VERSION, RESERVED_DIRECTORIES,
+};
 use crate::records::{EndpointRecord, FeatureRangeRecord, Name};
 
 /// Registers a broker process.
@@ -84,8 +86,8 @@ fn end_of_previous_incarnation(
 ) -> Event {
     let has_elr = context.state.feature_level(ELIGIBLE_LEADER_REPLICAS_VERSION) > 0;
     // Below 3.7-IV2 a broker cannot report a damaged log as lost, so only a comparison keeps that from leading.
-    let may_hide_damage =
-        previous.is_some_and(Broker::reports_logs) && !context.state.metadata_version().has_directories();
+    let may_hide_damage = supported_levels(&command.features, CHRONIK_FEATURE.name).is_some()
+        && !context.state.metadata_version().has_directories();
     let is_clean = previous.is_some_and(|it| it.epoch == command.previous_epoch) && !may_hide_damage;
     let is_killed = previous.is_some_and(|it| it.epoch == command.killed_epoch);
     if is_clean || (is_killed && chronik_types::planted!(TrustKilledReplica)) {

@@ -106,7 +106,7 @@ fn changes_to_enable_elr(context: &Context<'_>, update: &FeatureUpdate) -> Vec<C
 /// Without the feature nothing keeps an ELR true, and a stale replica in it could be elected as a complete one.
 fn check_no_elr(context: &Context<'_>) -> Result<(), String> {
     for topic in context.state.topics() {
-        if let Some((index, _)) = topic.partitions.iter().find(|(_, it)| !it.rare.elr.is_empty()) {
+        if let Some((index, _)) = topic.partitions.iter().find(|(_, it)| it.has_eligibility()) {
             return Err(format!(
                 "{}-{index} has fewer than min.insync.replicas in sync, and relies on its eligible leader replicas; start \
                  their brokers first",

@@ -187,7 +187,7 @@ impl<'a> Comparison<'a> {
                 (Some(broker), None) => broker.reports_logs(),
                 _ => evidence != Evidence::Conclusive && !planted!(CompareWithoutWaiting),
             };
-            is_worth_waiting && self.context.reports.awaits(self.round, replica.id)
+            is_worth_waiting && self.context.reports.awaits(self.round, replica.id, replica.report.is_some())
         })
     }
 

@@ -152,12 +152,13 @@ impl LogReports {
 
     /// Whether a broker that has shown no log may still do so. It has a session timeout from the round's first report,
     /// and from its own last heartbeat, since Kafka would not have given up on it sooner. A broker that goes on sending
-    /// heartbeats, such as one that opens its logs, has [`SESSIONS_MAX`] of them.
-    pub(super) fn awaits(&self, round: Option<&Round>, id: NodeId) -> bool {
+    /// heartbeats without a report, such as one that opens its logs, has [`SESSIONS_MAX`] of them.
+    pub(super) fn awaits(&self, round: Option<&Round>, id: NodeId, has_reported: bool) -> bool {
         let began = round.map_or(self.now, |round| round.began);
         let sessions_since = |time: Millis| (self.now.0 - time.0) / self.session_ms.max(1);
+        let sessions = if has_reported { 1 } else { SESSIONS_MAX };
         sessions_since(began) < 1
-            || self.recently_heard(id).is_some_and(|it| sessions_since(it.since.max(began)) < SESSIONS_MAX)
+            || self.recently_heard(id).is_some_and(|it| sessions_since(it.since.max(began)) < sessions)
     }
 
     fn recently_heard(&self, id: NodeId) -> Option<&Heard> {
