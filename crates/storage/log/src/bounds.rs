@@ -27,9 +27,9 @@ const NAME: &str = "log-bounds";
 const SLOT: usize = 64;
 /// The version of a slot's format, which is its last byte.
 const VERSION: u8 = 0;
-/// The number of slots that are written together when one of them has changed in memory.
-const PAGE: usize = 64;
-const PAGES_PER_WRITE: usize = 16;
+/// Changed slots that are at most this many apart share a write, up to [`SLOTS_PER_WRITE`].
+const SLOTS_APART_MAX: usize = 64;
+const SLOTS_PER_WRITE: usize = 1024;
 /// The slot that holds the [`DirState`].
 const DIR_SLOT: Key = (TopicId::ZERO, PartitionIndex(-1));
 /// The slots of the journal's files: `end` is 1 while the file must exist.
@@ -110,7 +110,7 @@ struct Slots {
     all: Vec<(Option<Key>, Bounds, CaughtUp)>,
     by_key: PartitionMap<Key, u32>,
     free: Vec<usize>,
-    /// The pages with slots that have changed in memory only.
+    /// The slots that have changed in memory only.
     unwritten: SortedSet<usize>,
     /// The number of writes so far, and how many of them are durable.
     writes: u64,
@@ -133,7 +133,7 @@ impl LogBounds {
             };
             version = version.max(slot[SLOT - 1]);
             let earlier = slots.release(key);
-            slots.unwritten.extend(earlier.map(|at| at / PAGE));
+            slots.unwritten.extend(earlier);
             slots.all.push((Some(key), bounds, caught_up));
             slots.by_key.insert(&key, at as u32);
         }
@@ -166,7 +166,7 @@ impl LogBounds {
         let mut slots = self.slots.lock();
         let Some((at, _)) = slots.find((topic, partition)) else { return };
         slots.all[at].2 = slots.all[at].2.max(caught_up);
-        slots.unwritten.insert(at / PAGE);
+        slots.unwritten.insert(at);
     }
 
     /// Records that a log has grown. The update is not synced, and errors such as a full disk are ignored: the bounds
@@ -180,7 +180,7 @@ impl LogBounds {
     pub fn note_in_memory(&self, topic: TopicId, partition: PartitionIndex, bounds: Bounds) {
         let mut slots = self.slots.lock();
         let at = slots.set((topic, partition), bounds);
-        slots.unwritten.insert(at / PAGE);
+        slots.unwritten.insert(at);
     }
 
     /// Writes the bounds that have changed in memory only, neighbours together. Neither syncs nor reports errors, like
@@ -271,7 +271,7 @@ impl LogBounds {
         if let Some(at) = slots.release((topic, partition))
             && slots.put(self, at, &[0; SLOT]).is_err()
         {
-            slots.unwritten.insert(at / PAGE);
+            slots.unwritten.insert(at);
         }
     }
 
@@ -387,7 +387,7 @@ impl Slots {
     /// Writes a log's slot. On error the bounds in memory stay as they were.
     fn write(&mut self, of: &LogBounds, key: Key, bounds: Bounds) -> io::Result<()> {
         let known = self.find(key);
-        if known.is_some_and(|(at, known)| known == bounds && !self.unwritten.contains(&(at / PAGE))) {
+        if known.is_some_and(|(at, known)| known == bounds && !self.unwritten.contains(&at)) {
             return Ok(());
         }
         let at = known.map(|(at, _)| at).or_else(|| self.free.last().copied()).unwrap_or(self.all.len());
@@ -422,14 +422,19 @@ impl Slots {
 
     fn write_noted(&mut self, of: &LogBounds) -> io::Result<()> {
         while let Some(&first) = self.unwritten.first() {
-            let pages = self.unwritten.iter().zip(first..).take_while(|(page, next)| *page == next);
-            let end = first + pages.take(PAGES_PER_WRITE).count();
-            let mut bytes = Vec::new();
-            for (key, bounds, caught_up) in &self.all[first * PAGE..(end * PAGE).min(self.all.len())] {
+            let mut last = first;
+            for &next in self.unwritten.iter().take_while(|at| **at < first + SLOTS_PER_WRITE) {
+                if next - last > SLOTS_APART_MAX {
+                    break;
+                }
+                last = next;
+            }
+            let mut bytes = Vec::with_capacity((last + 1 - first) * SLOT);
+            for (key, bounds, caught_up) in &self.all[first..=last] {
                 bytes.extend(key.map_or([0; SLOT], |key| encode(key, *bounds, *caught_up)));
             }
-            self.put(of, first * PAGE, &bytes)?;
-            self.unwritten = self.unwritten.split_off(&end);
+            self.put(of, first, &bytes)?;
+            self.unwritten = self.unwritten.split_off(&(last + 1));
         }
         Ok(())
     }

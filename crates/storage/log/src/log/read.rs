@@ -3,7 +3,7 @@
 //! The plan knows the exact position of recently appended batches and of those where another reader stopped. Otherwise
 //! [`ReadSlice::load`] looks up a start position in the index and scans batch headers from there.
 //!
-//! Batches are not cached here: the page cache holds them, and another copy would slow down appends.
+//! Batches are not cached here. The newest come from the write buffer if the log has one, and all others from the file.
 
 use std::io;
 use std::sync::Arc;
