@@ -151,8 +151,11 @@ pub enum Stage {
 /// The priority class of blocking work, which decides the thread that runs it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Urgency {
-    /// Short work that a client waits for. It should run on the calling thread, since a hand-off would cost more.
+    /// Work that a client waits for. It should run on the calling thread, whose other tasks go on elsewhere.
     Inline,
+    /// Work that usually takes less time than a hand-off would, such as a small sync. It should run on the calling thread,
+    /// after the tasks that the caller has woken.
+    Quick,
     /// Work that the quorum or the failure detector waits for. It should run on another thread at once, even if a hung
     /// disk blocks all other work.
     Control,

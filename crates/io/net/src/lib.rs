@@ -10,6 +10,7 @@ pub mod names;
 pub mod outbox;
 pub mod own_token;
 pub mod properties;
+pub mod scheduler;
 pub mod signals;
 pub mod sigv4;
 pub mod source;

@@ -161,7 +161,7 @@ impl Outbox {
             *checked = Instant::now();
             send()
         } else {
-            tokio::task::block_in_place(send)
+            crate::scheduler::block_in_place(send)
         }?;
         if sent == 0 {
             return Err(gone());

@@ -188,7 +188,7 @@ impl Env for SimEnv {
         let delay = if urgency == Urgency::Handover { Duration::ZERO } else { delay };
         // Callers must not rely on inline work running inline, so defer it half of the time.
         let is_quick = disk_us <= GOOD_DISK_US && delay.is_zero() && self.world.chance(50);
-        if urgency == Urgency::Inline && is_quick && self.world.is_alive(self.life) {
+        if matches!(urgency, Urgency::Inline | Urgency::Quick) && is_quick && self.world.is_alive(self.life) {
             return work();
         }
         let after = self.world.duration(Duration::from_micros(50), Duration::from_micros(disk_us));
@@ -200,7 +200,7 @@ impl Env for SimEnv {
             world: self.world.clone(),
             life: self.life,
             machine: self.machine.clone(),
-            is_sync_round: matches!(urgency, Urgency::Inline | Urgency::Background),
+            is_sync_round: matches!(urgency, Urgency::Quick | Urgency::Background),
         };
         self.block(urgency, Box::new(move || job.run(steps)));
     }

@@ -14,7 +14,7 @@ use crate::sync_rounds::{Owner, Queue};
 /// factor, which slows producers down to the rate at which the disk takes new logs.
 const CREATED_FOR_EACH_LEADER: usize = 4;
 
-/// Queues logs for the next round. With [`Urgency::Inline`] and no round running, it ends before this returns.
+/// Queues logs for the next round. `urgency` is that of the round, if none is running.
 pub(super) fn join(
     dir: &Arc<DataDir>,
     queue: Queue,

@@ -98,7 +98,7 @@ fn start_syncs(partitions: impl IntoIterator<Item = Arc<Partition>>, may_block: 
     let may_block = may_block && groups.len() == 1;
     for Group { dir, queue, logs, bytes, is_awaited, creates_files } in groups {
         let is_quick = bytes < policies.of(&dir).inline_below_bytes && !creates_files && !dir.is_degraded();
-        let urgency = if may_block && is_awaited && is_quick { Urgency::Inline } else { Urgency::Background };
+        let urgency = if may_block && is_awaited && is_quick { Urgency::Quick } else { Urgency::Background };
         rounds::join(&dir, queue, logs, urgency, env);
     }
 }
@@ -115,7 +115,7 @@ impl Partition {
         }
     }
 
-    /// Has all that the log has appended synced. A small sync that somebody waits for finishes before this returns,
+    /// Has all that the log has appended synced. A small sync that somebody waits for is [`Urgency::Quick`] work,
     /// unless another is running or the disk is slow.
     pub fn sync(self: &Arc<Self>, env: &Arc<dyn Env>) {
         sync_together([Arc::clone(self)], env);

@@ -124,7 +124,7 @@ impl Link for SourceLink {
             return self.link.poll_receive(cx);
         }
         // The source chooses SCRAM's iterations, so the thread's other tasks must not wait for them.
-        let received = tokio::task::block_in_place(|| self.link.poll_receive(cx));
+        let received = crate::scheduler::block_in_place(|| self.link.poll_receive(cx));
         self.is_logged_in = received.is_ready();
         received
     }

@@ -1,7 +1,7 @@
 //! The environment of a real node: tokio's timers and tasks, the system's clock and randomness, and threads for
 //! blocking work.
 //!
-//! Inline work blocks the calling thread, after tokio has moved its other tasks elsewhere, because syncing a small
+//! Quick work blocks the calling thread once its tasks are done ([`scheduler`]), because syncing a small
 //! append costs less than two thread wake-ups. Control, background and maintenance work each have their own threads: a
 //! sync that a client waits for never queues behind log cleaning, and the quorum never queues behind either. CPU-heavy
 //! work has its own threads too, for half of the cores, and a few more so that no client waits for another's long job.
@@ -20,6 +20,7 @@ use bytes::Bytes;
 use chronik_config::{BrokerConfig, Lookup, NodeConfig};
 use chronik_net::clock;
 use chronik_net::kerberos;
+use chronik_net::scheduler;
 use chronik_net::source;
 use chronik_net::tcp::Network;
 use chronik_net::url::{self, Body, Query};
@@ -46,8 +47,8 @@ use running_tasks::RunningTasks;
 use crate::logging;
 use crate::process::memory;
 
-/// The number of threads for background work, and again for reading ahead and for maintenance. They mostly wait for
-/// the disk, so they may outnumber the cores.
+/// The number of threads for reading ahead, for maintenance, and for the syncs of each log directory. They mostly wait
+/// for the disk, so they may outnumber the cores.
 const THREADS: usize = 3;
 /// A job that takes longer counts as stuck, and another thread is started so that other disks and work are not blocked.
 const STUCK_AFTER: Duration = Duration::from_millis(100);
@@ -69,7 +70,7 @@ pub(crate) struct TokioEnv {
     runtime: Handle,
     started: Instant,
     control: Lane,
-    background: Lane,
+    background: Arc<Lane>,
     read_ahead: Lane,
     maintenance: Arc<Lane>,
     heavy: Lane,
@@ -107,7 +108,8 @@ impl TokioEnv {
             )
         };
         let control = for_disk("chronik-control", 1, Duration::ZERO)?;
-        let background = for_disk("chronik-disk", THREADS, STUCK_AFTER)?;
+        let background =
+            Arc::new(for_disk("chronik-disk", THREADS * node.log_dirs.len().max(1), STUCK_AFTER)?);
         let read_ahead = for_disk("chronik-read", THREADS, STUCK_AFTER)?;
         let maintenance = Arc::new(for_disk("chronik-maint", THREADS, STUCK_AFTER)?);
         let jobs_max = (processors / 2).max(1);
@@ -151,7 +153,7 @@ impl TokioEnv {
 
     /// Returns the thread pools that may touch its files, which end once nothing of the node is left.
     pub(crate) fn lanes(&self) -> [WeakLane; 5] {
-        [&self.control, &self.background, &self.read_ahead, &*self.maintenance, &self.heavy]
+        [&self.control, &*self.background, &self.read_ahead, &*self.maintenance, &self.heavy]
             .map(Lane::downgrade)
     }
 
@@ -229,9 +231,8 @@ impl Env for TokioEnv {
         Box::pin(tokio::time::sleep(duration))
     }
 
-    #[expect(clippy::disallowed_methods, reason = "the task has an owner")]
     fn spawn(&self, task: OwnedTask) {
-        self.runtime.spawn(task.into_future().instrument(self.span.clone()));
+        scheduler::spawn(&self.runtime, Box::pin(task.into_future().instrument(self.span.clone())));
     }
 
     fn connect(&self, host: &str, port: u16, to: Destination) -> Connecting {
@@ -281,7 +282,14 @@ impl Env for TokioEnv {
 
     fn block(&self, urgency: Urgency, work: Blocking) {
         match urgency {
-            Urgency::Inline => tokio::task::block_in_place(work),
+            Urgency::Inline => scheduler::block_in_place(work),
+            Urgency::Quick => {
+                let background = Arc::clone(&self.background);
+                let span = self.span.clone();
+                scheduler::block_after_tasks(Box::new(move || span.in_scope(work)), move |work| {
+                    background.push(work)
+                });
+            }
             Urgency::Control | Urgency::Handover => self.control.push(work),
             Urgency::Background => self.background.push(work),
             Urgency::ReadAhead => self.read_ahead.push(work),
@@ -292,7 +300,7 @@ impl Env for TokioEnv {
     }
 
     fn block_in_place(&self, work: &mut dyn FnMut()) {
-        tokio::task::block_in_place(work);
+        scheduler::block_in_place(work);
     }
 
     fn block_for(&self, owner: &Owner, work: Blocking) {

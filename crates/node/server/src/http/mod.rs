@@ -23,6 +23,7 @@ use axum::{Extension, Router};
 use chronik_broker::{Node, Stall};
 use chronik_console::response::{self, Response, text};
 use chronik_console::{Console, Encrypted};
+use chronik_net::scheduler;
 use chronik_rest::Stream;
 use chronik_runtime::metrics::{Family, Page};
 use hyper::body::Incoming;
@@ -116,7 +117,7 @@ async fn scrape(
     // thread.
     let _rendering = rendering.lock().await;
     let lag = if may_see_names(node, &request, from) { Some(node.lag_metrics().await) } else { None };
-    tokio::task::block_in_place(|| metrics(&scrapes, &request.headers, lag))
+    scheduler::block_in_place(|| metrics(&scrapes, &request.headers, lag))
 }
 
 /// Renders the metrics page. `lag` is `None` for a request that may not see names.
@@ -160,7 +161,7 @@ const NAMED_MAX: usize = 20;
 async fn in_turn<T>(work: impl FnOnce() -> T) -> T {
     static TURN: Mutex<()> = Mutex::const_new(());
     let _turn = TURN.lock().await;
-    tokio::task::block_in_place(work)
+    scheduler::block_in_place(work)
 }
 
 /// Returns a line for each replica that the node cannot serve, or only their number if the request may not see names.

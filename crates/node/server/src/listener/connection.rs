@@ -19,6 +19,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_broker::{CloseReason, Connection, LOGIN_MAX, Node, Peer};
 use chronik_net::outbox::Outbox;
+use chronik_net::scheduler;
 use chronik_net::spare_buffers::{Incoming, SpareBuffers};
 use chronik_net::tcp::{Accepted, Network};
 use chronik_net::transport::Transport;
@@ -414,5 +415,5 @@ impl<T: Transport> Socket<T> {
 /// Runs `work`. If it is expensive, first hands this thread's other tasks to another thread so that they are not
 /// delayed.
 fn isolated_if<R>(is_expensive: bool, work: impl FnOnce() -> R) -> R {
-    if is_expensive { tokio::task::block_in_place(work) } else { work() }
+    if is_expensive { scheduler::block_in_place(work) } else { work() }
 }

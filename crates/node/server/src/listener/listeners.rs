@@ -10,6 +10,7 @@ use arc_swap::ArcSwap;
 use chronik_broker::Node;
 use chronik_config::{BrokerConfig, Finding, Layers, ListenerConfig, Occasion, Severity, Validator};
 use chronik_config_loader::validate::{OpenListener, validate};
+use chronik_net::scheduler;
 use chronik_runtime::metrics::{Family, Page};
 use chronik_runtime::tasks::Tasks;
 use chronik_wire::Listener;
@@ -132,7 +133,7 @@ impl BrokerListeners {
             let open = || {
                 let bind =
                     || listener::bind(&mut endpoint.clone(), Listener::Broker, config, &mut Held::new());
-                let bound = tokio::task::block_in_place(bind)?;
+                let bound = scheduler::block_in_place(bind)?;
                 bound.listen(&config.network)?;
                 self.all.0.lock().push(Arc::clone(&bound));
                 anyhow::Ok(bound)

@@ -22,7 +22,7 @@ pub(crate) const IDLE: Duration = Duration::from_secs(1);
 /// depth to what fits into Rust's default of 2 MiB, as their tests show; the rest is a margin for their callers.
 pub(crate) const STACK_BYTES: usize = 16 << 20;
 /// The process is quiet while it uses less than this share of one core.
-const QUIET_SHARE: f64 = 0.05;
+const QUIET_SHARE: f64 = 0.02;
 
 /// Options of mimalloc, each with its default and our value. With the defaults, the short-lived allocations of a burst
 /// leave pages behind that a few long-lived ones keep resident.
