@@ -68,13 +68,19 @@ impl Java<'_> {
     }
 
     fn tool(&self, name: &str, records: u64) -> Command {
-        let mut command = killed_with_parent(&self.tools.kafka.join(format!("bin/{name}.sh")));
-        // The tools format numbers for the locale.
-        command.env("KAFKA_JVM_PERFORMANCE_OPTS", JVM_OPTIONS).env("LC_ALL", "C");
+        let mut command = script(self.tools, name);
         command.args(["--bootstrap-server", &self.broker.bootstrap(), "--topic", self.topic]);
         command.args(["--num-records", &records.to_string()]);
         command
     }
+}
+
+/// Returns the command for one of Kafka's scripts that start a client.
+pub fn script(tools: &Tools, name: &str) -> Command {
+    let mut command = killed_with_parent(&tools.kafka.join(format!("bin/{name}.sh")));
+    // The tools format numbers for the locale.
+    command.env("KAFKA_JVM_PERFORMANCE_OPTS", JVM_OPTIONS).env("LC_ALL", "C");
+    command
 }
 
 /// Returns the producer's records per second and its latencies, after its warm-up.

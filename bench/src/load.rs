@@ -8,9 +8,10 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use serde::Serialize;
 
+use super::everyday::{self, Mode};
 use super::java::Java;
 use super::peer::{Peer, Running};
 use super::prepare::Tools;
@@ -135,15 +136,23 @@ impl<'a> Loader<'a> {
                 | Work::Commit { .. }
                 | Work::FirstWrites { .. }
                 | Work::ColdRead
+                | Work::Everyday(_)
         );
         quiet::disk(self.folder, if minds_stalls { self.scale.disk_wait_max } else { Duration::ZERO })?;
+        // This comes last, because a broker that has been idle treats its next records differently.
+        let started = match row.work {
+            Work::Everyday(load) => {
+                Some(load.warm_up(self.tools, self.folder, broker, topic, self.scale.seconds)?)
+            }
+            _ => None,
+        };
         broker.reset_memory_peak();
         let cpu = broker.cpu_seconds();
         let client = proc::children_cpu_seconds();
         let others = proc::others_cpu_seconds();
         let disk = proc::device_bytes_written(self.folder);
         let begin = Instant::now();
-        let report = self.work(broker, row.work, topic)?;
+        let report = self.work(broker, row.work, topic, started)?;
         let wall = begin.elapsed().as_secs_f64();
         let cpu = broker.cpu_seconds() - cpu;
         let client = proc::children_cpu_seconds() - client;
@@ -177,6 +186,7 @@ impl<'a> Loader<'a> {
             Work::Produce { partitions, .. } | Work::JavaProduce { partitions, .. } => partitions,
             Work::Flood(flood) => flood.partitions,
             Work::Crowd { .. } => CROWD_PARTITIONS,
+            Work::Everyday(_) => everyday::PARTITIONS,
             Work::Consume { .. }
             | Work::Read
             | Work::ColdRead
@@ -198,6 +208,7 @@ impl<'a> Loader<'a> {
                 BACKLOG.write(broker, &topic, self.bytes(broker, BACKLOG))?;
             }
             Work::Compact { keys } => compaction::fill(broker, &topic, keys / divide)?,
+            Work::Everyday(_) => everyday::write_first_records(broker, &topic)?,
             _ => {}
         }
         if matches!(work, Work::ColdRead) {
@@ -206,8 +217,14 @@ impl<'a> Loader<'a> {
         Ok(topic)
     }
 
-    /// Does the measured part of a row.
-    fn work(&mut self, broker: &Running, work: Work, topic: &str) -> Result<Report> {
+    /// Does the measured part of a row. `started` is its client, if that has warmed up and is running.
+    fn work(
+        &mut self,
+        broker: &Running,
+        work: Work,
+        topic: &str,
+        started: Option<Program>,
+    ) -> Result<Report> {
         let divide = self.scale.divide;
         let java = Java { tools: self.tools, folder: self.folder, broker, topic };
         match work {
@@ -254,6 +271,14 @@ impl<'a> Loader<'a> {
                 Ok(report)
             }
             Work::JavaEndToEnd { count } => java.end_to_end(count / divide),
+            Work::Everyday(load) => {
+                let (report, records) = everyday::finish(started.context("the load has not started")?)?;
+                // Transaction markers take offsets too, so there only the readers' counts are checked.
+                if load.mode != Mode::Transactions {
+                    check_delivered(broker, topic, everyday::PARTITIONS, records, records)?;
+                }
+                Ok(report)
+            }
         }
     }
 

@@ -14,6 +14,7 @@ mod chart;
 mod client;
 mod commits;
 mod compaction;
+mod everyday;
 mod floor;
 mod java;
 mod journal;

@@ -367,15 +367,17 @@ impl Running {
         let voters = self.nodes.iter().enumerate();
         let voters = voters.map(|(at, node)| format!("{}@127.0.0.1:{}", at + 1, node.controller));
         let voters = voters.collect::<Vec<_>>().join(",");
+        let replicas = self.nodes.len();
+        let in_sync = replicas.min(2);
         let mut text = format!(
             "process.roles=broker,controller\nnode.id={}\n\
              listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}\n\
              advertised.listeners=PLAINTEXT://127.0.0.1:{port}\ncontroller.listener.names=CONTROLLER\n\
              controller.quorum.voters={voters}\nlog.dirs={}/{DATA}\n\
-             offsets.topic.replication.factor=1\nmin.insync.replicas={}\n",
+             offsets.topic.replication.factor={replicas}\nmin.insync.replicas={in_sync}\n\
+             transaction.state.log.replication.factor={replicas}\ntransaction.state.log.min.isr={in_sync}\n",
             at + 1,
             directory.display(),
-            self.nodes.len().min(2),
         );
         if !self.peer.is_kafka() {
             let _ = writeln!(text, "cluster.id={CLUSTER_ID}\nchronik.http.listener=");

@@ -15,16 +15,20 @@ pub struct Tools {
     pub performance: PathBuf,
     /// `clients/programs/librdkafka/paced.c`, which generates the fixed-rate load of the produce latency rows.
     pub paced: PathBuf,
+    /// `clients/programs/franz-go/everyday`, which generates the load of the everyday rows.
+    pub everyday: PathBuf,
+    /// The class path of `clients/programs/java/Everyday.java`, which does the same with Kafka's client.
+    pub everyday_classes: PathBuf,
     /// This program, for its `floor` subcommand.
     pub floor: PathBuf,
 }
 
-/// Builds Chronik in release mode unless `CHRONIK_BIN` is set, and fetches Kafka and librdkafka into the clients'
-/// cache.
+/// Builds Chronik in release mode unless `CHRONIK_BIN` is set, and installs Kafka and the load generators into the
+/// clients' cache.
 pub fn tools(root: &Path, other: Option<&Path>) -> Result<Tools> {
     let other = other.map(|path| path.canonicalize().with_context(|| format!("find {}", path.display())));
     let other = other.transpose()?;
-    let names = ["chronik", "kafka", "rdkafka_performance", "paced"];
+    let names = ["chronik", "kafka", "rdkafka_performance", "paced", "everyday", "everyday-java"];
     let mut prepare = Command::new(root.join("clients/run"));
     let out = prepare.current_dir(root).arg("--prepare").args(names).stderr(Stdio::inherit()).output();
     let out = out.context("run clients/run (needs python3)")?;
@@ -41,6 +45,8 @@ pub fn tools(root: &Path, other: Option<&Path>) -> Result<Tools> {
         kafka: path("kafka")?,
         performance: path("rdkafka_performance")?,
         paced: path("paced")?,
+        everyday: path("everyday")?,
+        everyday_classes: path("everyday-java")?,
         floor: std::env::current_exe()?,
     })
 }

@@ -24,6 +24,14 @@ impl Program {
         Ok(Program { command, child, output: output.to_owned() })
     }
 
+    /// Waits until the program has printed `line`, or has ended. [`Program::output`] reports a failure.
+    pub fn wait_for_line(&mut self, line: &str) -> Result<()> {
+        quiet::until(&format!("the client prints {line:?}"), || {
+            let has_printed = fs::read_to_string(&self.output)?.lines().any(|printed| printed == line);
+            Ok(has_printed || self.child.try_wait()?.is_some())
+        })
+    }
+
     /// Sends SIGINT.
     pub fn interrupt(&self) -> Result<()> {
         let pid = rustix::process::Pid::from_child(&self.child);

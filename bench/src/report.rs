@@ -6,9 +6,10 @@ use std::fmt::Write;
 use comfy_table::{CellAlignment, Table, presets};
 use serde::Serialize;
 
+use super::everyday::TRANSACTION_RECORDS;
 use super::load::Run;
 use super::peer::Peer;
-use super::rows::{FILL, ROWS, Row};
+use super::rows::{Criterion, FILL, ROWS, Row};
 
 /// A peer's startup times and idle resource use.
 #[derive(Clone, Debug, Serialize)]
@@ -98,7 +99,8 @@ impl Report {
         let all = |figure: Figure| runs.iter().map(|run| figure(run)).collect::<Option<Vec<f64>>>();
         let middle = |digits: usize, figure: Figure| Some(format!("{:.digits$}", median(all(figure)?)));
         let spread = |figure: Figure| Some(range(&all(figure)?));
-        let has_rate = |_: &String| !row.is_about_latency();
+        let has_rate = |_: &String| row.criterion() == Criterion::Rate;
+        let transactions = spread(|r| Some(r.records_per_s / TRANSACTION_RECORDS));
         let noisy = if runs.iter().any(|run| run.noisy) { "*" } else { "" };
         vec![
             ("row", Some(label.to_owned())),
@@ -107,6 +109,7 @@ impl Report {
             ("MB/s on disk", middle(0, |r| r.mb_per_s_on_disk)),
             ("disk B/B", middle(2, |r| r.disk_bytes_per_byte)),
             ("k rec/s", middle(0, |r| Some(r.records_per_s / 1e3)).filter(has_rate)),
+            ("txn/s (range)", transactions.filter(|_| row.has_transactions())),
             ("mean us", middle(0, |r| r.latencies.mean)),
             ("p50 us", middle(0, |r| r.latencies.p50)),
             ("p99 us (range)", spread(|r| r.latencies.p99)),
@@ -159,8 +162,9 @@ impl Report {
         self.runs.iter().filter(|r| r.row == row && r.peer == peer).collect()
     }
 
-    /// Formats `peer`'s throughput (more is better) or its typical latency (less is better) as a ratio to `other`'s,
-    /// with the ratios of p99 and of broker CPU in brackets. With enough repetitions, a confidence interval follows.
+    /// Formats `peer`'s throughput (more is better), or its typical latency or CPU per record (less is better), as a
+    /// ratio to `other`'s, with the ratios of p99 and of broker CPU in brackets. With enough repetitions, a confidence
+    /// interval follows.
     fn ratio(&self, row: &Row, peer: Peer, other: Peer) -> Option<String> {
         let ours = self.of(row.name, peer);
         let theirs = self.of(row.name, other);
@@ -171,10 +175,10 @@ impl Report {
             let middle = |runs: &[&Run]| median(runs.iter().filter_map(|run| figure(run)));
             Some(middle(&ours) / middle(&theirs)).filter(|quotient| quotient.is_finite())
         };
-        let figure: Figure = if row.is_about_latency() {
-            |r| r.latencies.mean.or(r.latencies.p50)
-        } else {
-            |r| Some(r.mb_per_s)
+        let figure: Figure = match row.criterion() {
+            Criterion::Rate => |r| Some(r.mb_per_s),
+            Criterion::Latency => |r| r.latencies.mean.or(r.latencies.p50),
+            Criterion::Cpu => |r| Some(r.broker_cpu_us_per_record),
         };
         let p99 = quotient(|r| r.latencies.p99).map_or_else(String::new, |p99| format!("p99 {p99:.2}x, "));
         let cpu = quotient(|r| Some(r.broker_cpu_s_per_gb)).unwrap_or(f64::NAN);

@@ -1,9 +1,10 @@
 //! The benchmark's workloads ("rows"), and the peers that each applies to.
 //!
-//! The load of the `raw` rows is prebuilt requests, that of the `java` rows comes from Kafka's own tools, and most
-//! others run librdkafka.
+//! The load of the `raw` rows is prebuilt requests, that of the `java` rows comes from Kafka's own tools, that of
+//! the `everyday` rows from franz-go or Kafka's client, and most others run librdkafka.
 
 use super::batch::{Codec, Values};
+use super::everyday::{Everyday, Library, Mode};
 use super::peer::Peer;
 use super::raw::{BACKLOG, Flood};
 
@@ -64,6 +65,16 @@ pub enum Work {
     JavaEndToEnd {
         count: u64,
     },
+    Everyday(Everyday),
+}
+
+/// The figure by which the peers are compared in a row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Criterion {
+    Rate,
+    Latency,
+    /// The brokers' CPU time for each record.
+    Cpu,
 }
 
 pub struct Row {
@@ -72,12 +83,12 @@ pub struct Row {
 }
 
 impl Row {
-    /// Returns whether the row is run on a peer with so many nodes. The floors have no groups, no cleaner and no
-    /// replication.
+    /// Returns whether the row is run on a peer with so many nodes. The floors have no groups, no transactions, no
+    /// cleaner and no replication. Their fetches of several partitions do not wait, so an everyday reader would spin.
     pub fn suits(&self, peer: Peer, nodes: usize) -> bool {
         match self.work {
             Work::Flood(flood) => nodes == 1 || flood.partitions > 1,
-            Work::JavaProduce { .. } | Work::JavaEndToEnd { .. } => !peer.is_floor(),
+            Work::JavaProduce { .. } | Work::JavaEndToEnd { .. } | Work::Everyday(_) => !peer.is_floor(),
             Work::Commit { .. } | Work::Compact { .. } => nodes == 1 && !peer.is_floor(),
             Work::Produce { acks: -1, .. }
             | Work::Consume { .. }
@@ -87,9 +98,16 @@ impl Row {
         }
     }
 
-    /// Returns whether peers are compared by their latency, and not by their rate.
-    pub fn is_about_latency(&self) -> bool {
-        matches!(self.work, Work::Latency { .. } | Work::EndToEnd { .. } | Work::JavaEndToEnd { .. })
+    pub fn criterion(&self) -> Criterion {
+        match self.work {
+            Work::Latency { .. } | Work::EndToEnd { .. } | Work::JavaEndToEnd { .. } => Criterion::Latency,
+            Work::Everyday(load) => load.criterion,
+            _ => Criterion::Rate,
+        }
+    }
+
+    pub fn has_transactions(&self) -> bool {
+        matches!(self.work, Work::Everyday(Everyday { mode: Mode::Transactions, .. }))
     }
 }
 
@@ -112,6 +130,22 @@ const fn flood(name: &'static str, values: Values, records: usize, width: usize,
     Row { name, work: Work::Flood(Flood { partitions: 100, values, records, width, megabytes }) }
 }
 
+const fn everyday(name: &'static str, load: Everyday) -> Row {
+    Row { name, work: Work::Everyday(load) }
+}
+
+const SMALL: Everyday = Everyday {
+    library: Library::FranzGo,
+    mode: Mode::Plain,
+    records_per_s: Some(1000),
+    producers: 10,
+    readers: 2,
+    criterion: Criterion::Cpu,
+};
+const TRICKLE: Everyday = Everyday { records_per_s: Some(100), ..SMALL };
+const BUSY: Everyday = Everyday { criterion: Criterion::Latency, ..SMALL };
+const FULL: Everyday = Everyday { records_per_s: None, readers: 1, criterion: Criterion::Rate, ..SMALL };
+
 /// The name that chooses the measurement of a start and of the idle broker.
 pub const START: &str = "start and idle";
 
@@ -121,7 +155,7 @@ pub static FILL: Row = Row {
     work: Work::Produce { size: 1024, count: 10_000_000, acks: -1, partitions: 1000, options: &[] },
 };
 
-pub static ROWS: [Row; 30] = [
+pub static ROWS: [Row; 39] = [
     produce("produce 100 B acks=1", 100, 1, 1, &[]),
     produce("produce 1 KiB acks=all", 1024, -1, 1, &[]),
     Row { name: "consume 1 KiB", work: Work::Consume { size: 1024, count: 1_000_000 } },
@@ -155,4 +189,14 @@ pub static ROWS: [Row; 30] = [
         work: Work::JavaProduce { count: 1_000_000, partitions: 100 },
     },
     Row { name: "java: kafka-e2e-latency", work: Work::JavaEndToEnd { count: 3000 } },
+    // The heavy loads come first, so that Kafka's JIT compiler has done its work before the light ones measure CPU.
+    everyday("everyday: full", FULL),
+    everyday("everyday: transactions", Everyday { mode: Mode::Transactions, ..FULL }),
+    everyday("everyday: medium", Everyday { records_per_s: Some(10_000), ..BUSY }),
+    everyday("everyday: fan-out", Everyday { producers: 2, readers: 30, ..BUSY }),
+    everyday("everyday: commits", Everyday { mode: Mode::Commits, ..BUSY }),
+    everyday("everyday: small", SMALL),
+    everyday("everyday: trickle", TRICKLE),
+    everyday("everyday java: small", Everyday { library: Library::Java, ..SMALL }),
+    everyday("everyday java: trickle", Everyday { library: Library::Java, ..TRICKLE }),
 ];

@@ -384,6 +384,10 @@ def packaging():
     return apt("busybox", "busybox-static")
 
 
+def strace():
+    return apt("strace", "strace")
+
+
 def kcat():
     return apt("kcat", "kcat")
 
@@ -512,6 +516,10 @@ def traffic():
     return _go("traffic", "build", "./traffic") / "traffic"
 
 
+def everyday():
+    return _go("everyday", "build", "./everyday") / "everyday"
+
+
 def franz_go_tests():
     return _go("franz-go-tests", "test", "-c", "github.com/twmb/franz-go/pkg/kgo") / "kgo.test"
 
@@ -629,4 +637,5 @@ STEPS = {
     "seaweedfs": seaweedfs, "azurite": azurite, "openid-provider": lambda: _npm("oidc"),
     "table-readers": table_readers, "dataframes": dataframes, "clickhouse": clickhouse, "spark": spark,
     "spark-jars": lambda: jars("spark"), "rest-catalog": lambda: jars("rest-catalog"), "packaging": packaging,
+    "everyday": everyday, "everyday-java": lambda: java_classes("Everyday"),
 }
