@@ -209,7 +209,10 @@ impl MetadataCopy {
         now: Millis,
     ) -> Result<Option<PathBuf>, LogError> {
         let (id, margins) = self.plan(disk, dir, bounds)?;
-        let recovery = QuorumRecovery { copy_written: self.written, awaited, ..QuorumRecovery::default() };
+        // An undelete tells by this time whether its topic was deleted before, and a deletion may be dated ahead.
+        let deletions = self.state.kept_ids().filter_map(|id| Some(self.state.kept_topic(id)?.deleted_at));
+        let copy_written = deletions.fold(self.written, Millis::max);
+        let recovery = QuorumRecovery { copy_written, awaited, ..QuorumRecovery::default() };
         let state = self.state.recovered(margins, &recovery);
         let context = SnapshotContext { id, kraft_version: i16::from(voters.is_some()), voters };
         let history = History::recovered(id.offset, id.epoch, now).for_snapshot(id.offset);

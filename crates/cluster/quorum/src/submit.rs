@@ -122,6 +122,7 @@ impl Quorum {
         let steps = if let Command::Balance(steps) = &command { Some(steps.clone()) } else { None };
         // Raft appends records of its own, such as voter changes, so the log end may have moved.
         controlling.leader.advance_end(state.raft.log_end());
+        controlling.leader.machine_mut().note_date(self.clocks.date(&*self.env));
         let batch = controlling.leader.submit(self.clocks.timestamp(&*self.env), command, pending);
         self.propose(state, subject, batch);
         if let Some(steps) = steps {

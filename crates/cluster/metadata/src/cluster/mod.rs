@@ -44,13 +44,19 @@ pub struct ClusterMachine {
     state: ClusterState,
     load: Arc<Load>,
     reports: LogReports,
+    date: Millis,
 }
 
 impl ClusterMachine {
     /// Creates a machine that continues from `state`. An empty state is a new cluster.
     pub fn new(options: ClusterOptions, state: ClusterState) -> Self {
         let reports = LogReports::new(options.session_timeout_ms);
-        ClusterMachine { options, state, load: Arc::default(), reports }
+        ClusterMachine { options, state, load: Arc::default(), reports, date: Millis(0) }
+    }
+
+    /// Takes note of the time by the later of this node's clock and the cluster's, which dates what expires.
+    pub fn note_date(&mut self, date: Millis) {
+        self.date = date;
     }
 
     /// Returns the state after all changes applied so far.
@@ -122,6 +128,7 @@ impl Machine for ClusterMachine {
 
     fn decide(&self, at: DecisionContext, command: Command) -> Decision<Change, CommandReply> {
         let context = Context {
+            date: self.date.max(at.now),
             options: &self.options,
             state: &self.state,
             load: &self.load,
@@ -162,4 +169,6 @@ pub(crate) struct Context<'a> {
     pub(crate) load: &'a Load,
     pub(crate) reports: &'a LogReports,
     pub(crate) at: DecisionContext,
+    /// The date for what expires. It is later than `at.now` if clocks disagree and no majority settles it.
+    pub(crate) date: Millis,
 }

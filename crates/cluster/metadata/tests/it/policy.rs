@@ -3,7 +3,7 @@
 use crate::support::*;
 use chronik_config::AlterOp;
 use chronik_metadata::cluster::*;
-use chronik_types::{ErrorCode, NodeId, PartitionIndex};
+use chronik_types::{ErrorCode, Millis, NodeId, PartitionIndex};
 
 /// Returns four brokers with the topic `old`, which has one replica and is older than the rules.
 fn ruled(rules: &str) -> Cluster {
@@ -168,8 +168,8 @@ fn a_total_of_bytes_refuses_only_what_raises_it() {
     }
 }
 
-#[test]
-fn a_team_keeps_no_more_deleted_topics_once_they_have_used_up_its_total() {
+/// Returns a cluster that keeps deleted topics, which takes Chronik's brokers.
+fn keeping() -> Cluster {
     let mut cluster = Cluster::of(0);
     let mut broker = registration(1);
     broker.features.push(chronik_metadata::records::FeatureRangeRecord {
@@ -179,6 +179,25 @@ fn a_team_keeps_no_more_deleted_topics_once_they_have_used_up_its_total() {
     });
     let epoch = cluster.ask(broker).unwrap();
     cluster.ask(heartbeat(1, epoch)).unwrap();
+    cluster
+}
+
+#[test]
+fn a_deletion_is_dated_by_the_later_clock_and_after_those_before_it() {
+    let mut cluster = keeping();
+    let later = 1 << 50;
+    for (seed, name_of, date, expected) in [(1, "a", later, later), (2, "b", 0, later + 1)] {
+        let new = CreateTopics { seed: Seed(seed), ..create(vec![topic(name_of, 1, 1)]) };
+        cluster.ask(new).remove(0).1.unwrap();
+        cluster.leader.machine_mut().note_date(Millis(date));
+        let id = cluster.ask(DeleteTopics { topics: vec![TopicRef::Name(name(name_of))] })[0].id;
+        assert_eq!(cluster.state().kept_topic(id).unwrap().deleted_at, Millis(expected));
+    }
+}
+
+#[test]
+fn a_team_keeps_no_more_deleted_topics_once_they_have_used_up_its_total() {
+    let mut cluster = keeping();
     let rule = "team: total.retention.bytes<=1000 on a.*";
     set(&mut cluster, ConfigResource::all_brokers(), "chronik.topic.rules", rule).unwrap();
     for (seed, topic, is_kept) in [(1, "a1", true), (2, "a2", true), (3, "a3", false), (4, "b", true)] {

@@ -102,7 +102,7 @@ pub(super) fn keep<'a>(context: &Context<'_>, names: impl Iterator<Item = &'a Na
     let rules = TopicPolicy::resolve(&layers);
     let all: Vec<_> = state.kept_ids().filter_map(|id| state.kept_topic(id)).collect();
     // Brokers give earlier deletions their room first, so the order must not depend on a clock.
-    let deleted_at = all.iter().map(|kept| Millis(kept.deleted_at.0 + 1)).fold(context.at.now, Millis::max);
+    let deleted_at = all.iter().map(|kept| Millis(kept.deleted_at.0 + 1)).fold(context.date, Millis::max);
     let is_used_up = rules.used_up_by(all.into_iter().map(|kept| {
         let replicas = kept.partitions as u64 * kept.replication_factor as u64;
         (kept.name, Footprint { replicas, ..Footprint::default() }.with_settings(&kept.settings, &layers))
