@@ -192,7 +192,9 @@ impl Quorum {
         let Some(controlling) = state.controlling.as_mut().filter(is_registered) else { return };
         let command = controlling.leader.machine_mut().note_heard(id, self.millis(), logs);
         // The next heartbeat repeats the command, so it need not queue.
-        if let Some(command) = command.filter(|_| controlling.backlog.is_empty()) {
+        if controlling.backlog.is_empty()
+            && let Some(command) = command
+        {
             drop(self.ask_locked(&mut state, command));
             self.settle(state);
         }
@@ -266,8 +268,10 @@ impl Quorum {
             if elected.partitions > 0 {
                 tracing::info!(partitions = elected.partitions, "leaders were elected");
             }
-            let Some(this) = this.upgrade().filter(|_| elected.more) else { return };
-            if let Some(controlling) = &mut this.lock().controlling {
+            if elected.more
+                && let Some(this) = this.upgrade()
+                && let Some(controlling) = &mut this.lock().controlling
+            {
                 controlling.balanced_at = Duration::ZERO;
             }
         });

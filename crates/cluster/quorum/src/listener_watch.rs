@@ -10,6 +10,7 @@ use std::future::{Future, poll_fn};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use chronik_config::SecurityProtocol;
 use chronik_metadata::cluster::Broker;
 use chronik_metadata::records::EndpointRecord;
@@ -173,7 +174,7 @@ async fn watch<Opening: Future<Output = Result<Box<dyn Link>, ConnectionError>>>
             report(Listener::Unsuspected);
             let wait = if exit_at.is_some() { pause.fail() } else { PAUSE.after(u32::MAX) };
             let link = held.insert(link);
-            let Some(end) = unless(poll_fn(|cx| link.poll_receive(cx)), sleep(wait)).await else { continue };
+            let Some(end) = receive_within(&mut **link, sleep(wait)).await else { continue };
             held = None;
             Some(end)
         } else {
@@ -183,9 +184,7 @@ async fn watch<Opening: Future<Output = Result<Box<dyn Link>, ConnectionError>>>
             }
             // The end of the process may be on its way to the old connection.
             match held.take() {
-                Some(mut link) => {
-                    unless(poll_fn(|cx| link.poll_receive(cx)), sleep(OPENING_TIMEOUT.pause())).await
-                }
+                Some(mut link) => receive_within(&mut *link, sleep(OPENING_TIMEOUT.pause())).await,
                 None => None,
             }
         };
@@ -200,6 +199,12 @@ async fn watch<Opening: Future<Output = Result<Box<dyn Link>, ConnectionError>>>
             (pause, timeout) = (PAUSE, OPENING_TIMEOUT);
         }
     }
+}
+
+/// Returns a link's next frame or its end; `None` if `timeout` completes first.
+async fn receive_within(link: &mut dyn Link, timeout: impl Future) -> Option<Result<Bytes, ConnectionError>> {
+    let received = poll_fn(|cx| link.poll_receive(cx));
+    unless(received, timeout).await
 }
 
 #[cfg(test)]

@@ -642,7 +642,8 @@ impl Reconcile {
         self.markers.remove(&self.dirs, (id, index));
         let partition = self.partitions.get(id, index);
         let bytes = partition.as_ref().and_then(|it| it.view()).map_or(0, |view| view.bytes);
-        if let Some(partition) = partition.filter(|_| permit.is_none())
+        if permit.is_none()
+            && let Some(partition) = partition
             && let Err(error) = partition.close_cleanly()
         {
             partition.dir().failed(&error);
@@ -651,7 +652,9 @@ impl Reconcile {
         self.dirs.iter().for_each(|dir| dir.data.bounds.forget(id, index));
         let Some(at) = open else { return };
         self.delete_or_set_aside(&name, id, at, permit);
-        if let Some(pending) = self.pending_deletions.get_mut(&at).filter(|_| permit.is_some()) {
+        if permit.is_some()
+            && let Some(pending) = self.pending_deletions.get_mut(&at)
+        {
             pending.bytes += bytes;
         }
     }

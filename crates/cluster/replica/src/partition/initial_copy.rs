@@ -57,9 +57,10 @@ impl Partition {
         elapsed: Duration,
     ) -> Result<bool, LogError> {
         let state = self.state.lock();
-        let Some(log) = state.log.as_ref().filter(|_| state.keeps_in_sync_time()) else {
+        let Some(log) = &state.log else { return Ok(false) };
+        if !state.keeps_in_sync_time() {
             return Ok(false);
-        };
+        }
         match (in_isr_at, &state.rare.initial_copy) {
             (Some(at), _) => log.write_in_sync(state.high_watermark, at),
             (None, Some(copy)) => {

@@ -94,7 +94,10 @@ impl Partition {
         let mut copy = state.rare.second_copy.take().ok_or(CopyError::Stale)?;
         // A log that the leader has deleted altogether is not worth keeping, and starts over in the usual way.
         let old = state.log.as_ref().filter(|old| old.end_offset() > fetched.log_start);
-        let old = old.filter(|_| copy.log.end_offset() == fetched.from).ok_or(CopyError::Stale)?;
+        let old = old.ok_or(CopyError::Stale)?;
+        if copy.log.end_offset() != fetched.from {
+            return Err(CopyError::Stale);
+        }
         copy.progress = copy.progress.after(epoch, fetched.received, fetched.lag_max);
         let retention = Duration::from_millis(state.settings.topic.delete_retention_ms);
         if fetched.has_gap() && !copy.progress.is_consistent(retention) {

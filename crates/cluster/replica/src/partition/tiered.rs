@@ -90,7 +90,8 @@ impl Partition {
         let mut end = end;
         let permit = || self.require(Reason::CopiedAgain, remote.start..remote.end);
         if let (Some(old), Some(rare)) = (&state.log, state.rare.get_mut())
-            && let Some(copy) = rare.second_copy.as_mut().filter(|_| state.leader_epoch == epoch)
+            && state.leader_epoch == epoch
+            && let Some(copy) = &mut rare.second_copy
         {
             if remote.end < old.end_offset() {
                 let may = copy.log.end_offset() == end && copy.log.can_start_behind(remote);

@@ -68,7 +68,10 @@ impl Partition {
     /// Asks for the permit for a truncation. Returns `None` also if this replica copies no other log in that epoch.
     pub fn permit_truncation(&self, pending: &PendingTruncation) -> Option<Permit> {
         let state = self.state.lock();
-        let end = state.log.as_ref().filter(|_| state.copies_in(pending.epoch))?.end_offset();
+        if !state.copies_in(pending.epoch) {
+            return None;
+        }
+        let end = state.log.as_ref()?.end_offset();
         let reason = if state.leads_mirror() { Reason::MirrorDiverged } else { Reason::Diverged };
         self.deletions().permit(state.settings.topic.trust, self.deletion(reason, pending.to..end))
     }

@@ -266,8 +266,11 @@ fn write_partition(
     if version < 12 {
         return;
     }
-    let [continued_offset, epoch_start] = [partition.continued_offset, partition.epoch_start]
-        .map(|offset| offset.filter(|_| version >= STREAM_VERSION));
+    let [continued_offset, epoch_start] = if version >= STREAM_VERSION {
+        [partition.continued_offset, partition.epoch_start]
+    } else {
+        [None, None]
+    };
     let tags = [
         partition.diverging_epoch.is_some(),
         partition.current_leader.is_some(),

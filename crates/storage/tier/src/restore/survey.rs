@@ -136,7 +136,10 @@ fn by_partition(listing: Listing) -> ByPartition {
 /// That index is needed, and is unreadable or damaged.
 pub async fn choose_in(bucket: &Bucket, segments: &[RemoteSegment]) -> Result<Vec<RemoteSegment>, Error> {
     let chosen = choose(segments, &[]);
-    let Some(newest) = newest(segments).filter(|_| chosen.has_conflicts) else { return Ok(chosen.segments) };
+    if !chosen.has_conflicts {
+        return Ok(chosen.segments);
+    }
+    let newest = newest(segments).expect("a conflict takes two segments");
     let history = bucket.open(newest).await?.indexes().await?.epochs();
     let damaged = || Error::damaged(&bucket.keys(newest)[0], "its leader epochs cannot be read");
     Ok(choose(segments, &history.ok_or_else(damaged)?).segments)

@@ -52,8 +52,10 @@ fn list_deleted(client: &mut Client, printer: &mut Printer) -> Result<()> {
     let deleted = undelete::list(client)?;
     let logs = undelete::logs(client);
     let logs_of = |one: &undelete::Deleted| {
-        let logs = logs.as_ref().filter(|_| one.returning_as.is_none())?;
-        Some(logs.get(&one.topic_id).cloned().unwrap_or_default())
+        if one.returning_as.is_some() {
+            return None;
+        }
+        Some(logs.as_ref()?.get(&one.topic_id).cloned().unwrap_or_default())
     };
     let returns = |one: &undelete::Deleted| {
         Some(match (one.partitions as usize).saturating_sub(logs_of(one)?.len()) {

@@ -152,7 +152,9 @@ fn a_loss_of_power_leaves_the_old_log_or_the_whole_copy() {
             let data = Path::new("/data");
             let is_future = |name: &String| DirName::parse(name).is_some_and(|it| it.kind == DirKind::Future);
             let future = disk.names(data).unwrap().into_iter().map(|entry| entry.name).find(is_future);
-            if let Some(future) = future.filter(|_| !disk.exists(&data.join("t-0")).unwrap()) {
+            if let Some(future) = future
+                && !disk.exists(&data.join("t-0")).unwrap()
+            {
                 disk.rename(&data.join(future), &data.join("t-0")).unwrap();
             }
             let end = open(&disk).log_end().unwrap().offset.0;
