@@ -134,6 +134,19 @@ fn offsets_that_were_set_aside_return_with_their_topic() {
 }
 
 #[test]
+fn offsets_are_set_aside_by_a_coordinator_that_has_missed_the_deletion() {
+    let mut world = World::new(GroupConfig::default());
+    let id = TopicId(Uuid::from_u128(1));
+    world.ask(GroupRequest::OffsetCommit(commit("g", -1, "", 43)));
+    world.cluster.topics.remove("a");
+    world.cluster.kept = Some(id);
+    world.fail_over();
+    world.settle();
+    let kept = world.shard.state().kept.values().map(|value| (value.topic_id, value.offset.0));
+    assert_eq!(kept.collect::<Vec<_>>(), [(id, 43)]);
+}
+
+#[test]
 fn offsets_in_a_kept_topic_are_set_aside_until_it_is_no_longer_kept() {
     let mut world = World::new(GroupConfig::default());
     let id = TopicId(Uuid::from_u128(1));
