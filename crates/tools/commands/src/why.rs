@@ -7,7 +7,7 @@ use chronik_admin::deletions::{self, Deleted, Extent};
 use chronik_admin::records::{Position, fetch};
 use chronik_admin::view::{Cell, View};
 use chronik_admin::{At, Client, Error, Isolation, Topic, by_topic, note};
-use chronik_types::Offset;
+use chronik_types::{Offset, TopicId};
 use serde_json::json;
 
 use crate::Printer;
@@ -66,9 +66,16 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         (Extent::Everything, _) => true,
         (Extent::Rows(_) | Extent::Group(_), offset) => offset.is_none(),
     });
+    // An undeleted topic has another id than it had, like one that was created again.
+    let is_earlier =
+        |one: &Deleted| topic.is_some() && !is_current(one) && one.entry.topic_id != TopicId::ZERO;
+    let what = |one: &Deleted| {
+        let extent = deletions::extent(&one.entry.extent);
+        if is_earlier(one) { format!("{extent}, of an earlier topic") } else { extent }
+    };
     let view = View::of(&history)
         .field("timestamp", "Time", Cell::Time, |one| one.time.0)
-        .field("what", "What", Cell::Text, |one| deletions::extent(&one.entry.extent))
+        .field("what", "What", Cell::Text, what)
         .column("Why", Cell::Text, |one| deletions::reason(&one.entry))
         .json("reason", |one| one.entry.reason.to_string())
         .field("topicId", "Topic id", Cell::Code, |one| deletions::topic_id(&one.entry))
@@ -82,7 +89,11 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     if history.is_empty() {
         return printer.line("the brokers remember no such deletion; each keeps its last few thousand");
     }
-    printer.rows(&view)
+    printer.rows(&view)?;
+    if history.iter().any(is_earlier) {
+        printer.line("If the topic was undeleted, what the earlier one had at its deletion is back.")?;
+    }
+    Ok(())
 }
 
 const READABLE: &str = "is there";
