@@ -14,6 +14,7 @@ use chronik_client::topic_client::TopicClient;
 use chronik_config::{
     BrokerConfig, Layers, Lookup, NoOverrides, NodeConfig, ShareGroupConfig, TopicConfig, Validator,
 };
+use chronik_metadata::cluster::has_tier_feature;
 use chronik_metadata::cluster::{Ask, ConfigResource, InternalTopic, ResourceKind, SHARE_VERSION};
 use chronik_metadata::image::MetadataImage;
 use chronik_quorum::{Answer, ImageLoader, Quorum};
@@ -153,6 +154,13 @@ impl Cluster {
 
     pub fn node_id(&self) -> NodeId {
         self.options.node_id
+    }
+
+    /// Whether this is the broker that lists the bucket for the review of a recovery: the first active one with a store.
+    pub fn reviews_bucket(&self) -> bool {
+        let image = self.image();
+        let able = image.state.brokers().filter(|it| it.is_active() && has_tier_feature(&it.features));
+        able.map(|broker| broker.id).min().is_none_or(|first| first == self.node_id())
     }
 
     /// Waits until this node's clock has been compared with another, before work that stores its time.

@@ -83,7 +83,7 @@ reasons! {
     KeptSize = "kept_size", Metadata, loss: true, "chronik.topic.undelete.bytes";
     UnknownTopic = "unknown_topic", Metadata, loss: true, "the metadata has no such topic or partition";
     NotTiered = "not_tiered", Metadata, loss: true, "only in the bucket, and the metadata did not tier the topic";
-    UnknownTable = "unknown_table", Metadata, loss: true, "a table in the bucket that the metadata lacks";
+    Unserved = "unserved", Metadata, loss: true, "in the bucket, and not served";
     LocalRetention = "local_retention", Metadata, loss: false, "the bucket has them";
     Reassigned = "reassigned", Metadata, loss: false, "the replica has left this broker";
     Obsolete = "obsolete", Metadata, loss: false, "the files or snapshots were replaced, or hold only deleted data";
@@ -100,11 +100,13 @@ impl Reason {
 ///
 /// The configuration derives it from the image, with the settings that it applies to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Trust(u32);
+pub struct Trust(u64);
+
+const _: () = assert!(Reason::ALL.len() <= u64::BITS as usize, "each reason needs a bit of `Trust`");
 
 impl Trust {
     /// The trust of a cluster that has no unconfirmed recovery.
-    pub const FULL: Trust = Trust(u32::MAX);
+    pub const FULL: Trust = Trust(u64::MAX);
 
     /// Returns the trust in the settings of just these reasons.
     pub fn only(reasons: impl Iterator<Item = Reason>) -> Trust {
@@ -196,6 +198,5 @@ mod tests {
         let shortened = Trust::only([Reason::RetentionSize].into_iter());
         assert_eq!(permitted(shortened), format!("{always} retention_size"));
         assert_eq!(permitted(Trust::FULL).split(' ').count(), Reason::ALL.len());
-        assert!(Reason::ALL.len() <= u32::BITS as usize);
     }
 }

@@ -9,7 +9,7 @@ use chronik_runtime::store::{Object, StoreError};
 use chronik_table::names;
 use chronik_table::progress::Progress;
 use chronik_table::table::Table;
-use chronik_types::permit::{Deletion, Reason};
+use chronik_types::permit::{Deletion, Extent, Reason};
 use chronik_types::{SortedSet, TopicId};
 
 use crate::create::{CLUSTER_ID, ID};
@@ -29,7 +29,7 @@ impl Tables {
         let mut newer: Vec<_> = objects.iter().filter(|object| names::is_metadata(&object.key)).collect();
         // Without any, the table may have been created since the backup, or dropped and created again.
         let has_own = newer.iter().any(|object| folder_of(object) == own);
-        let known = entry.metadata.as_deref().filter(|_| has_own).and_then(names::version).unwrap_or(0);
+        let known = if has_own { entry.metadata.as_deref().and_then(names::version).unwrap_or(0) } else { 0 };
         newer.retain(|object| {
             names::version(&object.key) > Some(known) && (!has_own || folder_of(object) == own)
         });
@@ -88,7 +88,12 @@ impl Tables {
         let unknown = folders.iter().filter_map(|folder| {
             let (topic, id) = folder.rsplit_once('-')?;
             let id = Some(TopicId(id.parse().ok()?)).filter(|id| self.catalog.entry(*id).is_none())?;
-            Some(Deletion::of_topic(Reason::UnknownTable, &topic.into(), id))
+            Some(Deletion {
+                reason: Reason::Unserved,
+                topic: topic.into(),
+                topic_id: id,
+                extent: Extent::Rows(0),
+            })
         });
         Ok(unknown.collect())
     }

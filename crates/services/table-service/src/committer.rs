@@ -304,12 +304,6 @@ impl<'a> Committer<'a> {
         if !due.is_empty() {
             let round =
                 tables.ingest(handle, (&self.table, config), &self.cache, (progress, None), due).await?;
-            let lost = round.progress.diverged_offsets - self.progress.diverged_offsets;
-            if lost > 0 && self.table.mode == TableMode::Upsert {
-                tables
-                    .permit(Reason::TableDiverged, &self.entry, Extent::Rows(lost))
-                    .ok_or(Failure::Ahead)?;
-            }
             if self.machine.is_merging() && !round.change.removed.is_empty() {
                 self.abandon_merge();
             }
@@ -346,7 +340,8 @@ impl<'a> Committer<'a> {
         let policy = self.entry.policy;
         let tables = Arc::clone(self.tables);
         let entry = self.entry.clone();
-        let permit = move |rows| tables.permit(Reason::TableRetention, &entry, Extent::Rows(rows));
+        let permit =
+            move |rows| tables.permit(crate::deletion(Reason::TableRetention, &entry, Extent::Rows(rows)));
         let plan = self.tables.files.compute(move || maintenance::plan(&table, &policy, now, permit)).await;
         let problem = plan.as_ref().err().filter(|_| policy.is_maintained).map(ToString::to_string);
         let plan = plan.unwrap_or_default();
@@ -357,12 +352,11 @@ impl<'a> Committer<'a> {
     }
 
     async fn expire(&mut self, snapshots: Vec<i64>) -> Result<(), Failure> {
-        if self.tables.permit(Reason::Obsolete, &self.entry, Extent::Rows(0)).is_none() {
-            return Ok(());
-        }
+        let deletion = crate::deletion(Reason::Obsolete, &self.entry, Extent::Rows(0));
+        let Some(permit) = self.tables.permit(deletion) else { return Ok(()) };
         // An outside catalog orders only the commits that add a snapshot, so no other may count as a version.
         let version = self.entry.outside.is_none().then(|| self.table.next_version());
-        let updates = version.into_iter().chain([Update::RemoveSnapshots(snapshots)]).collect();
+        let updates = version.into_iter().chain([Update::remove_snapshots(snapshots, &permit)]).collect();
         self.publish(updates, self.table.manifests.clone()).await
     }
 

@@ -16,11 +16,6 @@ pub enum Failure {
          `chronik table drop` lets a new one begin"
     )]
     Gone,
-    #[error(
-        "the table has rows of records that the topic has lost; it drops them and goes on after \
-         `chronik cluster review-recovery --confirm`"
-    )]
-    Ahead,
     #[error("{url} is not in the brokers' object store, {store}")]
     OtherStore { url: String, store: String },
     #[error("{url} is not in the table's folder, {folder}: undo that change in the catalog")]

@@ -29,6 +29,7 @@ use chronik_table::rebuild::Replay;
 use chronik_table::rows::Rows;
 use chronik_table::table::{Change, Table};
 use chronik_table::upsert::{Warning, placeholders};
+use chronik_types::permit::{Deletion, Extent, Reason};
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, Name, Offset, PartitionIndex, SortedMap, TopicId};
 use parking_lot::Mutex;
 
@@ -337,11 +338,19 @@ impl<'a> Ingest<'a> {
 
     /// Continues a partition whose log has lost the records from `to` on. Only an append table keeps their rows.
     fn lose(&mut self, index: PartitionIndex, to: Position) -> Taken {
-        let Some(changes) = &mut self.batch().changes else {
+        if self.batch().changes.is_none() {
             self.progress.jump(index, to);
             return Taken::Jumped;
-        };
-        changes.lose(index, to.next);
+        }
+        let end = self.progress.replay_end(index).unwrap_or(self.position(index).next);
+        let extent = Extent::Rows(end.0.abs_diff(to.next.0));
+        let deletion =
+            Deletion { extent, ..Deletion::of_topic(Reason::TableDiverged, &self.topic, self.topic_id) };
+        if self.tables.permit(deletion).is_none() {
+            let advice = "the table drops them and goes on after `chronik cluster review-recovery --confirm`";
+            return Taken::Failed(format!("has lost records of which the table has rows; {advice}"));
+        }
+        self.batch().changes.as_mut().expect("it is an upsert table").lose(index, to.next);
         self.progress.begin_replay(index, to);
         Taken::Lost
     }

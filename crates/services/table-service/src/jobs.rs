@@ -141,7 +141,9 @@ impl Tables {
     /// Deletes the files of expired snapshots, and those of commits that have failed. Returns whether no file with erased
     /// rows is left.
     pub(crate) async fn sweep(&self, table: &Arc<Table>, entry: &crate::Entry) -> Result<bool, Failure> {
-        let Some(permit) = self.permit(Reason::Obsolete, entry, Extent::Rows(0)) else { return Ok(false) };
+        let Some(permit) = self.permit(crate::deletion(Reason::Obsolete, entry, Extent::Rows(0))) else {
+            return Ok(false);
+        };
         let version = if chronik_types::planted!(SweepUndecidedFiles) { u64::MAX } else { table.version() };
         let mut objects = self.unreferenced(table, entry).await?;
         let is_garbage =

@@ -158,9 +158,11 @@ impl Service for Tables {
     fn pending_deletions(self: Arc<Self>) -> BoxFuture<'static, Pending> {
         Box::pin(async move {
             let mut pending = Pending::default();
-            match unless(self.unknown_tables(), self.env().sleep(LISTING_TIMEOUT)).await {
-                Some(Ok(unknown)) => pending.add(unknown),
-                _ => pending.unknown.push("the tables in the bucket cannot be listed".to_owned()),
+            if self.cluster.reviews_bucket() {
+                match unless(self.unknown_tables(), self.env().sleep(LISTING_TIMEOUT)).await {
+                    Some(Ok(unknown)) => pending.add(unknown),
+                    _ => pending.unknown.push("the tables in the bucket cannot be listed".to_owned()),
+                }
             }
             for handle in self.committers() {
                 let entry = self.catalog.entry(handle.topic_id);
@@ -174,7 +176,7 @@ impl Service for Tables {
                     pending.unknown.push(format!("it has not loaded the table of {}", handle.topic));
                     continue;
                 };
-                if let Some(progress) = Progress::of(&table.metadata.properties).filter(|_| is_upsert) {
+                if is_upsert && let Some(progress) = Progress::of(&table.metadata.properties) {
                     let ends = self.stable_offsets(handle.topic_id, progress.positions.len()).await;
                     let ahead = progress.positions.iter().zip(ends.into_iter().map(Result::ok));
                     let rows = ahead.filter_map(|(at, end)| u64::try_from(at.next.0 - end?.0).ok()).sum();
@@ -254,13 +256,13 @@ impl Tables {
     }
 
     /// Asks for the permit to delete rows or files of a table.
-    fn permit(&self, reason: Reason, entry: &Entry, extent: Extent) -> Option<Permit> {
+    fn permit(&self, deletion: Deletion) -> Option<Permit> {
         let image = self.cluster.image();
-        let trust = match image.state.topic(entry.topic_id()) {
+        let trust = match image.state.topic(deletion.topic_id) {
             Some(topic) => self.cluster.topic_config(&image, &topic.name).trust,
             None => image.state.trust(),
         };
-        self.coordinators.replicas.metrics.deletions.permit(trust, deletion(reason, entry, extent))
+        self.coordinators.replicas.metrics.deletions.permit(trust, deletion)
     }
 
     /// As [`Tables::permit`], for what a client has asked for.

@@ -8,6 +8,7 @@
 use std::ops::RangeInclusive;
 
 use chronik_config::TableMode;
+use chronik_types::permit::Permit;
 use chronik_types::{Millis, SortedMap};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -80,8 +81,17 @@ pub enum Update {
     Schema(Value, i32),
     /// Adds a snapshot, and makes it the current one.
     Snapshot(Snapshot),
+    /// Other crates get one from [`Update::remove_snapshots`].
+    #[non_exhaustive]
     RemoveSnapshots(Vec<i64>),
     Properties(Properties),
+}
+
+impl Update {
+    /// Returns the update that expires these snapshots.
+    pub fn remove_snapshots(ids: Vec<i64>, _permit: &Permit) -> Update {
+        Update::RemoveSnapshots(ids)
+    }
 }
 
 /// Returns the transform and the source column of the one partition field of a table.

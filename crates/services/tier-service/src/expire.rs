@@ -29,7 +29,7 @@ pub(super) struct Expiries {
     pub(super) starts: [(Reason, Offset); 3],
     /// When time alone raises it further.
     deadline: Option<Millis>,
-    lineage: Lineage,
+    pub(super) lineage: Lineage,
 }
 
 impl Tiering {

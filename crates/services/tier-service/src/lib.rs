@@ -7,7 +7,8 @@
 //! - [`store`] decides whether the store is the cluster's, and whether it takes writes.
 //! - [`cleanup`] deletes objects, also those of topics that are gone.
 //! - [`save`] keeps in the bucket what a restore needs besides the segments.
-//! - [`recovery`] compares the logs and the catalog with the bucket, after a recovery of the quorum.
+//! - [`recovery`] compares the logs and the catalog with the bucket, after a recovery of the quorum. [`review`] says
+//!   what that leaves unserved, and [`rollback`] stops a single broker that needs one.
 //! - [`switch_off`] checks that a topic loses no records when its tiering is switched off.
 //!
 //! A broker without an object store has none of this.
@@ -19,7 +20,9 @@ mod expire;
 mod job;
 mod recovery;
 mod restored;
+mod review;
 mod rewrite;
+mod rollback;
 mod save;
 mod schedule;
 mod status;
@@ -37,6 +40,7 @@ use chronik_broker_core::cluster::Cluster;
 use chronik_broker_core::coordinators::Coordinators;
 use chronik_broker_core::coordinators::topics::CoordinatorTopic;
 use chronik_broker_core::limits::rate::Rate;
+use chronik_broker_core::produce::ProduceHook;
 use chronik_broker_core::replicas::Replicas;
 use chronik_broker_core::supervisor::{Kind, Monitor, Plan, Problem};
 use chronik_broker_core::{ImageChange, Service};
@@ -72,6 +76,7 @@ pub struct Tiering {
     catalogs: Mutex<catalogs::Shared>,
     jobs: Mutex<schedule::Jobs>,
     store: Mutex<store::Health>,
+    rollback: Arc<rollback::Check>,
     /// The rate of uploaded bytes, for the copy quota.
     copied: Rate,
     /// The number of running compaction passes.
@@ -141,7 +146,11 @@ impl Service for Tiering {
     }
 
     fn pending_deletions(self: Arc<Self>) -> BoxFuture<'static, Pending> {
-        Box::pin(recovery::pending_deletions(self))
+        Box::pin(review::pending_deletions(self))
+    }
+
+    fn produce_hook(self: Arc<Self>) -> Option<Arc<dyn ProduceHook>> {
+        Some(self)
     }
 
     fn calls(self: Arc<Self>, handlers: &mut Handlers) {
@@ -167,6 +176,7 @@ impl Tiering {
             catalogs: Mutex::default(),
             jobs: Mutex::default(),
             store: Mutex::default(),
+            rollback: Arc::default(),
             copied: Rate::default(),
             compactions: AtomicU32::new(0),
             warnings: LineLimit::default(),

@@ -6,24 +6,18 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::Duration;
 
 use chronik_broker_core::supervisor::{Context, Problem};
-use chronik_calls::deletion::Pending;
-use chronik_metadata::cluster::{ClusterState, ConfigResource};
+use chronik_metadata::cluster::LogEnd;
 use chronik_replica::partition::{Partition, PendingTruncation, persist_starts};
 use chronik_replica::truncation::truncate_together;
-use chronik_runtime::wait::unless;
 use chronik_tier::restore::{self, InBucket, Rebuild, Saved, Survey, choose_in};
 use chronik_tier::{Lineage, PartitionId, RemoteSegment, SegmentState, Segments};
-use chronik_types::permit::{Deletion, Extent, Reason};
-use chronik_types::{LeaderEpoch, NodeId, Offset, PartitionIndex, SortedSet, TopicId};
+use chronik_types::permit::Reason;
+use chronik_types::{LeaderEpoch, NodeId, Offset, SortedSet, TopicId};
 
 use super::catalogs::RECORDS_MAX;
-use super::{Failure, Tiering, deletion, is_tiered};
-
-/// How long a review waits for the bucket.
-const REVIEW_TIMEOUT: Duration = Duration::from_secs(5);
+use super::{Failure, Tiering};
 
 /// Compares this broker's tiered replicas with the bucket, for as long as partitions await their election.
 pub(super) async fn run(tiering: Arc<Tiering>, context: Context) -> Result<Infallible, Problem> {
@@ -81,7 +75,7 @@ impl Tiering {
 
     /// Returns what this cluster has saved, also under an earlier catalog, and the topics that other clusters tier under
     /// the same prefix. A mirror's topic has its source's id.
-    async fn load_saved(&self) -> Result<(Saved, SortedSet<TopicId>), Failure> {
+    pub(super) async fn load_saved(&self) -> Result<(Saved, SortedSet<TopicId>), Failure> {
         let own = format!("{}.", self.cluster.cluster_id);
         let mut all = Saved::default();
         let mut shared = SortedSet::new();
@@ -111,13 +105,7 @@ impl Tiering {
         };
         let finished: Vec<_> = self.remote.with(id.topic_id, id.index, finished).ok_or(Failure::Stale)?;
         let chosen = choose_in(&self.remote.bucket, &finished).await?;
-        let is_more_complete = |last: &&RemoteSegment| match last.epochs.last() {
-            Some(&(epoch, _)) if epoch != LeaderEpoch::NONE && local.epoch != LeaderEpoch::NONE => {
-                (epoch, last.end) > (local.epoch, local.offset)
-            }
-            _ => last.end > local.offset,
-        };
-        let last = chosen.last().filter(is_more_complete);
+        let last = chosen.last().filter(|last| is_ahead(last, local));
         let trimmed = Arc::clone(partition);
         let trim = move || trimmed.trim(Reason::LeaderStart, start).then(|| persist_starts(&[trimmed]));
         self.cluster.run_maintenance(trim).await;
@@ -200,105 +188,17 @@ impl Tiering {
     }
 }
 
-/// Returns what retention would delete of the remote segments, and those that the recovered metadata does not serve.
-pub(super) async fn pending_deletions(tiering: Arc<Tiering>) -> Pending {
-    // The catalog may be as old as the metadata, or be set aside with the topics that it knows.
-    let loaded = match unless(tiering.load_saved(), tiering.env().sleep(REVIEW_TIMEOUT)).await {
-        Some(loaded) => loaded.map_err(|failure| failure.to_string()),
-        None => Err("it does not answer".to_owned()),
-    };
-    let failure = loaded.as_ref().err().map(|why| format!("the bucket cannot be read: {why}"));
-    let (saved, shared) = loaded.unwrap_or_default();
-    let here = Arc::clone(&tiering);
-    let ask = move || (here.ask_catalog(&saved), saved);
-    let (mut pending, saved) = tiering.cluster.run_maintenance(ask).await;
-    pending.unknown.extend(failure);
-    let state = &tiering.cluster.image().state;
-    for (id, topic) in saved.topics.all.iter().filter(|(_, topic)| topic.is_tiered) {
-        let name = topic.name.as_str().into();
-        if shared.contains(&id.0) {
-            pending.unknown.push(format!(
-                "another cluster tiers {name} under the same prefix, so segments that the catalog lacks are not served"
-            ));
+/// Whether a segment would win an election against a log that ends at `local`.
+pub(super) fn is_ahead(segment: &RemoteSegment, local: LogEnd) -> bool {
+    match segment.epochs.last() {
+        Some(&(epoch, _)) if epoch != LeaderEpoch::NONE && local.epoch != LeaderEpoch::NONE => {
+            (epoch, segment.end) > (local.epoch, local.offset)
         }
-        if let Some(reason) = unserved(state, id.0, PartitionIndex(0)) {
-            pending.add([Deletion::of_topic(reason, &name, id.0)]);
-            continue;
-        }
-        pending.add((1..topic.partitions).map(PartitionIndex).filter_map(|index| {
-            let all = Deletion::of_topic(unserved(state, id.0, index)?, &name, id.0);
-            Some(Deletion { extent: Extent::Offsets(index, Offset::ZERO..Offset::ZERO), ..all })
-        }));
-    }
-    pending
-}
-
-impl Tiering {
-    /// Blocks.
-    fn ask_catalog(&self, saved: &Saved) -> Pending {
-        let mut pending = Pending::default();
-        let image = self.cluster.image();
-        let mut unloaded = SortedSet::new();
-        for partition in self.replicas.partitions.all() {
-            let topic = &partition.settings().topic;
-            let id = id_of(&partition);
-            let expire = |log: &mut chronik_log::Log, _| {
-                let bound = if topic.schedule.is_some() { log.retained_from() } else { log.end_offset() };
-                Some((
-                    log.start_offset(),
-                    log.local_start_offset(),
-                    self.plan_expiry(&id, topic, log, (bound, self.cluster.clocks.date(self.env())))?.starts,
-                ))
-            };
-            if !topic.remote_storage {
-                continue;
-            }
-            let Some((start, local_start, [(_, deleted), by_size, by_time])) =
-                partition.with_log(expire).flatten()
-            else {
-                unloaded.insert(id.topic.clone());
-                continue;
-            };
-            // While the recovered metadata did not tier the topic, its log began at the local records.
-            let first = self.remote.with(id.topic_id, id.index, |all| Some(all.finished().next()?.start));
-            let saved_start =
-                saved.partition(id.topic_id, id.index).map_or(Offset::ZERO, |it| Offset(it.start));
-            let from = first.flatten().map(|first| first.max(saved_start));
-            let skipped = from.filter(|from| *from < start && start == local_start);
-            pending.add(skipped.map(|from| partition.deletion(Reason::NotTiered, from..start)));
-            let raised = [by_size, by_time].into_iter().filter(|(_, to)| *to > deleted);
-            pending.add(raised.map(|(reason, to)| partition.deletion(reason, start..to)));
-        }
-        pending
-            .unknown
-            .extend(unloaded.iter().map(|topic| format!("it is loading the remote segments of {topic}")));
-        let catalogs = image.state.topic_named(chronik_tier::METADATA_TOPIC);
-        for &at in catalogs.iter().flat_map(|topic| topic.partitions.keys()) {
-            self.remote.followed(at, |followed| {
-                for (id, segments) in followed.catalog.partitions() {
-                    let Some(reason) = unserved(&image.state, id.topic_id, id.index) else { continue };
-                    let end = segments.finished().map(|segment| segment.end).max();
-                    let all = segments.finished().next().zip(end);
-                    pending.add(
-                        all.map(|(first, end)| deletion(reason, &RemoteSegment { end, ..(**first).clone() })),
-                    );
-                }
-            });
-        }
-        pending
+        _ => segment.end > local.offset,
     }
 }
 
-/// Returns why the metadata has no use for a partition's remote segments, if it has none.
-fn unserved(state: &ClusterState, id: TopicId, index: PartitionIndex) -> Option<Reason> {
-    let Some(topic) = state.topic(id).filter(|topic| topic.partition(index).is_some()) else {
-        return (!state.is_kept(id)).then_some(Reason::UnknownTopic);
-    };
-    (!state.config(&ConfigResource::topic(topic.name.clone())).is_some_and(is_tiered))
-        .then_some(Reason::NotTiered)
-}
-
-fn id_of(partition: &Partition) -> PartitionId {
+pub(super) fn id_of(partition: &Partition) -> PartitionId {
     PartitionId {
         topic: partition.name.topic.clone(),
         topic_id: partition.topic_id,

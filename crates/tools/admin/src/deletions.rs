@@ -81,14 +81,27 @@ pub fn pending(client: &mut Client) -> Result<Vec<String>, Error> {
             Err(error) => unknown.push(format!("broker {id} cannot be asked: {error}")),
         }
     }
-    let mut by_topic = SortedMap::<_, Vec<_>>::new();
-    for entry in &all {
+    Ok(describe(&all).into_iter().chain(unknown).collect())
+}
+
+/// Returns a line for each topic and reason. Replicas roll at different offsets, so their ranges become one.
+fn describe(all: &SortedSet<Entry>) -> Vec<String> {
+    let mut by_topic = SortedMap::<_, Vec<Extent>>::new();
+    for entry in all {
         let topic = if entry.topic.is_empty() { entry.topic_id.to_string() } else { entry.topic.to_string() };
-        by_topic.entry((topic, reason(entry))).or_default().push(extent(&entry.extent));
+        let extents = by_topic.entry((topic, reason(entry))).or_default();
+        match (extents.last_mut(), &entry.extent) {
+            (
+                Some(Extent::Offsets { partition: known, start: from, end: to }),
+                Extent::Offsets { partition, start, end },
+            ) if *known == *partition && (*from..=*to).contains(start) => *to = *end.max(to),
+            (_, other) => extents.push(other.clone()),
+        }
     }
-    let lines =
-        by_topic.iter().map(|((topic, reason), extents)| format!("{topic}: {} ({reason})", named(extents)));
-    Ok(lines.chain(unknown).collect())
+    let line = |((topic, reason), extents): (_, Vec<_>)| {
+        format!("{topic}: {} ({reason})", named(&extents.iter().map(extent).collect::<Vec<_>>()))
+    };
+    by_topic.into_iter().map(line).collect()
 }
 
 /// Describes what a deletion takes.
@@ -99,6 +112,7 @@ pub fn extent(extent: &Extent) -> String {
             format!("offsets {start} to {} of partition {partition}", end.plus(-1))
         }
         Extent::Offsets { partition, .. } => format!("files of partition {partition}"),
+        Extent::Rows(0) => "files of the table".to_owned(),
         Extent::Rows(count) => format!("{} of the table", counted(*count as usize, "row")),
         Extent::Group(group) => format!("the position of group {group}"),
     }
@@ -112,4 +126,31 @@ pub fn reason(entry: &Entry) -> String {
 /// Returns the id of a deletion's topic, if its deleter knew it.
 pub fn topic_id(entry: &Entry) -> Option<String> {
     (entry.topic_id != TopicId::ZERO).then(|| entry.topic_id.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_types::{Offset, PartitionIndex};
+
+    use super::*;
+
+    #[test]
+    fn the_ranges_of_a_partitions_replicas_become_one() {
+        let entry = |(index, start, end)| Entry {
+            topic: "t".into(),
+            topic_id: TopicId::ZERO,
+            reason: Reason::RetentionTime.name().into(),
+            extent: Extent::Offsets {
+                partition: PartitionIndex(index),
+                start: Offset(start),
+                end: Offset(end),
+            },
+        };
+        let lines = describe(&[(0, 0, 9), (0, 2, 7), (1, 0, 3)].into_iter().map(entry).collect());
+        assert!(
+            lines[0].contains("0 to 8 of partition 0") && lines[0].contains("0 to 2 of partition 1"),
+            "{lines:?}"
+        );
+        assert_eq!(lines[0].matches("partition 0").count(), 1, "{lines:?}");
+    }
 }

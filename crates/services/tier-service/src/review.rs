@@ -1,0 +1,112 @@
+//! Tiered storage's part in the review of a recovery (docs/design/deleting.md#asking-the-deleters).
+//!
+//! Only segments that the catalog names are ever deleted, so the deleters answer for those. Every other segment is found
+//! by one listing of the bucket, and is named whatever the reason is that the catalog lacks it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_calls::deletion::Pending;
+use chronik_metadata::cluster::{ClusterState, ConfigResource};
+use chronik_runtime::wait::unless;
+use chronik_tier::bucket::Listed;
+use chronik_tier::{PartitionId, RemoteSegment, planner};
+use chronik_types::permit::{Deletion, Extent, Reason};
+use chronik_types::{Offset, SortedSet};
+
+use super::recovery::id_of;
+use super::{Tiering, deletion, is_tiered};
+
+/// How long a review waits for the listing.
+const LISTING_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Returns the remote segments that would be deleted, and those that are not served.
+pub(super) async fn pending_deletions(tiering: Arc<Tiering>) -> Pending {
+    let mut pending = Pending::default();
+    let mut listed = Vec::new();
+    if tiering.cluster.reviews_bucket() {
+        match unless(tiering.remote.bucket.list(None), tiering.env().sleep(LISTING_TIMEOUT)).await {
+            Some(Ok(listing)) => listed = listing.segments,
+            Some(Err(error)) => pending.unknown.push(format!("the bucket cannot be listed: {error}")),
+            None => pending.unknown.push("the bucket is not listed in time".to_owned()),
+        }
+    }
+    let here = Arc::clone(&tiering);
+    let ask = move || {
+        here.add_expiring(&mut pending);
+        here.add_unserved(&mut pending, &listed);
+        pending
+    };
+    tiering.cluster.run_maintenance(ask).await
+}
+
+impl Tiering {
+    /// Adds what [`super::expire`] would delete of this broker's partitions. Blocks.
+    fn add_expiring(&self, pending: &mut Pending) {
+        let now = self.cluster.clocks.date(self.env());
+        let mut unloaded = SortedSet::new();
+        for partition in self.replicas.partitions.all() {
+            let topic = &partition.settings().topic;
+            if !topic.remote_storage {
+                continue;
+            }
+            let id = id_of(&partition);
+            let plan = |log: &mut chronik_log::Log, _| {
+                let bound = if topic.schedule.is_some() { log.retained_from() } else { log.end_offset() };
+                let expiries = self.plan_expiry(&id, topic, log, (bound, now))?;
+                let obsolete = |all: &_| planner::obsolete(all, &expiries.lineage, usize::MAX);
+                Some((self.remote.with(id.topic_id, id.index, obsolete)?, expiries))
+            };
+            let Some((obsolete, expiries)) = partition.with_log(plan).flatten() else {
+                unloaded.insert(id.topic.clone());
+                continue;
+            };
+            pending.add(span(Reason::Unserved, obsolete.iter()));
+            let [(_, deleted), by_size, by_time] = expiries.starts;
+            let raised = [by_size, by_time].into_iter().filter(|(_, to)| *to > deleted);
+            pending.add(raised.map(|(reason, to)| partition.deletion(reason, expiries.lineage.start..to)));
+        }
+        let loading = unloaded.iter().map(|topic| format!("it is loading the remote segments of {topic}"));
+        pending.unknown.extend(loading);
+    }
+
+    /// Adds the catalog's partitions that the metadata does not tier, and the `listed` segments that it lacks. Blocks.
+    fn add_unserved(&self, pending: &mut Pending, listed: &[Listed]) {
+        let image = self.cluster.image();
+        let mut known = Vec::new();
+        let catalogs = image.state.topic_named(chronik_tier::METADATA_TOPIC);
+        for &at in catalogs.iter().flat_map(|topic| topic.partitions.keys()) {
+            self.remote.followed(at, |followed| {
+                for (id, segments) in followed.catalog.partitions() {
+                    known.extend(segments.finished().chain(segments.unfinished()).map(|one| one.id));
+                    pending
+                        .add(why_untiered(&image.state, id).and_then(|why| span(why, segments.finished())));
+                }
+            });
+        }
+        known.sort_unstable();
+        let unknown = listed.iter().filter(|one| one.is_complete && known.binary_search(&one.id).is_err());
+        let partitions: SortedSet<_> = unknown.map(|one| &one.partition).collect();
+        pending.add(partitions.into_iter().map(|id| Deletion {
+            // A listing does not say where a segment ends.
+            extent: Extent::Offsets(id.index, Offset::ZERO..Offset::ZERO),
+            ..Deletion::of_topic(Reason::Unserved, &id.topic, id.topic_id)
+        }));
+    }
+}
+
+/// Returns the deletion of a partition's segments, which come by their first offset, if there are any.
+fn span<'a>(reason: Reason, mut segments: impl Iterator<Item = &'a Arc<RemoteSegment>>) -> Option<Deletion> {
+    let first = segments.next()?;
+    let end = segments.map(|segment| segment.end).fold(first.end, Offset::max);
+    Some(deletion(reason, &RemoteSegment { end, ..(**first).clone() }))
+}
+
+/// Returns why the metadata has no use for a partition's remote segments, if it has none.
+fn why_untiered(state: &ClusterState, id: &PartitionId) -> Option<Reason> {
+    let Some(topic) = state.topic(id.topic_id).filter(|topic| topic.partition(id.index).is_some()) else {
+        return (!state.is_kept(id.topic_id)).then_some(Reason::UnknownTopic);
+    };
+    (!state.config(&ConfigResource::topic(topic.name.clone())).is_some_and(is_tiered))
+        .then_some(Reason::NotTiered)
+}
