@@ -240,7 +240,7 @@ impl Controller {
                 offset: Offset(end.into()),
                 start: Offset::ZERO,
             };
-            let end = Some(end).filter(|_| !now.without_directory.has(id));
+            let end = if now.without_directory.has(id) { None } else { Some(end) };
             let report = LogReport {
                 partition: (TOPIC_ID, INDEX),
                 leader_epoch: LEADER_EPOCH,
@@ -248,7 +248,7 @@ impl Controller {
                 was_in_isr: reports.were_in_isr.has(id),
                 is_damaged: reports.damaged.has(id),
             };
-            let report = Some(report).filter(|_| !self.scenario.kafka_brokers.has(id));
+            let report = if self.scenario.kafka_brokers.has(id) { None } else { Some(report) };
             machine.note_heard(node(id), Millis(0), report.as_slice());
         }
         let waited_ms = [0, 1, 5][reports.waited as usize] * SESSION_MS;

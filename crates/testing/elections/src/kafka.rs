@@ -44,7 +44,8 @@ impl Metadata {
         let awaited = [self.isr, self.elr, self.last_known].into_iter().find(|set| !set.is_empty());
         let first = |set: Set| self.leader.into_iter().chain(self.replicas.iter()).find(|id| set.has(*id));
         let acceptable = acceptable & self.replicas.set();
-        first(awaited.unwrap_or_default() & acceptable).or_else(|| first(acceptable).filter(|_| is_unclean))
+        let clean = first(awaited.unwrap_or_default() & acceptable);
+        if is_unclean { clean.or(first(acceptable)) } else { clean }
     }
 }
 
@@ -151,8 +152,8 @@ impl Kafka {
         if !self.has_elr && now.isr.is_empty() {
             now.isr = before.isr;
         }
-        now.leader =
-            now.choice(now.may_lead(), self.is_unclean).filter(|_| self.elects || before.leader.is_some());
+        let may_choose = self.elects || before.leader.is_some();
+        now.leader = if may_choose { now.choice(now.may_lead(), self.is_unclean) } else { None };
         match now.leader {
             Some(leader) => {
                 if !now.isr.has(leader) {

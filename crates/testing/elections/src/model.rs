@@ -416,7 +416,9 @@ impl Model {
         };
         let stop =
             if stop == Stop::Killed && self.scenario.kafka_brokers.has(id) { Stop::Crashed } else { stop };
-        state.copied = state.copied.filter(|_| disk != Disk::OldCopy);
+        if disk == Disk::OldCopy {
+            state.copied = None;
+        }
         if matches!(disk, Disk::LostTail | Disk::Damaged | Disk::OldCopy) {
             state.history.lose(id);
         }
@@ -450,7 +452,9 @@ impl Model {
             Request::RecoverQuorum | Request::Cancel => after,
             _ => kafka.decide(state.history.under_kafka, request),
         };
-        if let Some(leader) = after.leader.filter(|_| after.leader != before.leader) {
+        if after.leader != before.leader
+            && let Some(leader) = after.leader
+        {
             let election = properties::Election { leader, request, before, after, was_recovered };
             properties::check_election(self.scenario, state, &election)?;
             state.history.elected(self.scenario, &election, state.logs[leader as usize].records);

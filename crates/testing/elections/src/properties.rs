@@ -182,7 +182,8 @@ pub fn check_election(scenario: Scenario, state: &State, election: &Election) ->
     }
 
     // Kafka creates a log whose directory is gone, and so would elect its broker too.
-    let kafkas = history.under_kafka.choice(after.active, scenario.is_unclean).filter(|_| !was_recovered);
+    let kafkas =
+        if was_recovered { None } else { history.under_kafka.choice(after.active, scenario.is_unclean) };
     // A Kafka broker shows no log. If it was in sync, it is still a better guess than the first replica.
     let is_better_guess = (scenario.kafka_brokers & history.complete).has(leader)
         && history.under_kafka.choice(after.active, false).is_none();
