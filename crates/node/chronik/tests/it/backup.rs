@@ -108,17 +108,9 @@ fn said(node: &Node, line: &str, input: &str) -> String {
     String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
 }
 
-/// Waits until a command prints `words`. A test that fails shows what it has printed instead.
+/// Waits until a command prints `words`.
 fn says(node: &Node, line: &str, words: &str) {
-    let mut last = String::new();
-    wait_until(&format!("`{line}` says {words:?}"), || {
-        let now = said(node, line, "");
-        if now != last {
-            println!("{line}: {now}");
-        }
-        last = now;
-        last.contains(words)
-    });
+    wait_until(&format!("`{line}` says {words:?}"), || said(node, line, "").contains(words));
 }
 
 fn await_rows(node: &Node, topic: &str, rows: u64) {
