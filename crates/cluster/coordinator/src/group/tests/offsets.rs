@@ -137,7 +137,9 @@ fn offsets_that_were_set_aside_return_with_their_topic() {
 fn offsets_are_set_aside_by_a_coordinator_that_has_missed_the_deletion() {
     let mut world = World::new(GroupConfig::default());
     let id = TopicId(Uuid::from_u128(1));
-    world.ask(GroupRequest::OffsetCommit(commit("g", -1, "", 43)));
+    let mut request = commit("g", -1, "", 43);
+    request.body.topics[0].topic_id = id;
+    world.ask(GroupRequest::OffsetCommit(request));
     world.cluster.topics.remove("a");
     world.cluster.kept = Some(id);
     world.fail_over();
