@@ -232,7 +232,9 @@ def test_log_dirs(broker, tools):
     assert sum(sizes.values()) > 800
     if broker.data:
         assert directory["logDir"] == str(broker.data)
-        assert sizes == {name: sum(log.stat().st_size for log in (broker.data / name).glob("*.log")) for name in sizes}
+        # The last batches may still be in write buffers.
+        wait_until("the files have the reported sizes", lambda: sizes == {
+            name: sum(log.stat().st_size for log in (broker.data / name).glob("*.log")) for name in sizes})
 
 
 @pytest.mark.parametrize(("codec", "acks", "idempotent"), [

@@ -201,7 +201,8 @@ def test_broker_returns_after_topics_were_deleted_recreated_and_grown(four):
     four.wait_equal_logs(grown, [1, 4])
     four.wait_in_sync(grown, [1, 4], index=1)
     four.wait_deleted(deleted, 4)
-    assert b"7000:" in four.log_bytes(recreated, 4) and b"299:" not in four.log_bytes(recreated, 4)
+    wait_until("the new records are in the file", lambda: b"7000:" in four.log_bytes(recreated, 4))
+    assert b"299:" not in four.log_bytes(recreated, 4)
 
 
 @pytest.mark.long

@@ -5,12 +5,12 @@
 //! form a *group*, which is a single task to tokio. Groups are bounded in size and time, so under load tokio has many of
 //! them to spread over its threads.
 //!
-//! A group may end with one blocking job, such as a small sync. Its thread then polls no socket, and no other thread is
-//! woken to do so, unless the job turns out to be slow ([`Watchdog`]).
+//! A group may include one blocking job, such as a small sync. Its thread polls no socket meanwhile, and no other thread is
+//! woken to do so. Instead a watchdog *dissolves* a group whose thread is stuck: its tasks go on elsewhere.
 
-use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::future::poll_fn;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, Weak};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
@@ -23,31 +23,46 @@ use tokio::task::coop;
 
 /// The most tasks that wait in a group.
 const TASKS_MAX: usize = 8;
-/// After this time a group leaves its other tasks to tokio. A task that takes longer by itself is next polled alone.
+/// A group is dissolved after this time, not counting its job. A task that takes longer by itself is next polled alone.
 const TIME_MAX: Duration = Duration::from_millis(1);
-/// After a job has blocked its thread for this long, another thread polls the sockets and timers.
-const BLOCKED_MAX: Duration = Duration::from_millis(40);
+/// The watchdog dissolves a group that has run for this long, or at most twice as long.
+const STUCK_AFTER: Duration = Duration::from_millis(40);
 
 thread_local! {
-    static CURRENT: RefCell<Current> = const { RefCell::new(Current::Waiting(Weak::new())) };
+    static WORKER: Arc<Mutex<Worker>> = Worker::register();
+}
+static WORKERS: Mutex<Vec<Weak<Mutex<Worker>>>> = Mutex::new(Vec::new());
+static WATCHDOG: LazyLock<Thread> = LazyLock::new(|| {
+    let started = thread::Builder::new().name("chronik-watch".to_owned()).spawn(watch);
+    started.expect("a node that is starting can start a thread").thread().clone()
+});
+/// Whether a job blocks a thread of tokio. Only one may, so that a disk that hangs leaves tokio another thread.
+static IS_JOB_RUNNING: AtomicBool = AtomicBool::new(false);
+
+/// A thread that runs or wakes tasks.
+struct Worker {
+    wakes_into: Destination,
+    /// When it began its last group.
+    began: Option<Instant>,
 }
 
-/// Where the tasks go that this thread wakes.
-enum Current {
-    /// To the group that this thread has last given to tokio, if that has not begun yet.
-    Waiting(Weak<Mutex<Option<Group>>>),
-    /// To the group that this thread is running.
+/// Where the tasks go that a thread wakes.
+enum Destination {
+    /// To the group that it has last given to tokio, if that has not begun yet.
+    Submitted(Weak<Submitted>),
+    /// To the group that it is running.
     Running(Group),
-    /// Each to a group of its own, because this thread will be busy for long.
-    Busy,
+    /// Each to a group of its own, because its group has been dissolved.
+    NewGroup,
 }
+
+/// A group that tokio has. It is taken out when it begins.
+type Submitted = Mutex<Option<Group>>;
 
 struct Group {
     runtime: Handle,
     tasks: VecDeque<Runnable>,
     job: Option<Job>,
-    /// Whether this thread has submitted another group that still waits. tokio may let no other thread run that one.
-    holds_up_another: bool,
 }
 
 /// Blocking work, and what runs it if the group's thread may not.
@@ -56,12 +71,17 @@ struct Job {
     elsewhere: Box<dyn FnOnce(Blocking) + Send>,
 }
 
+enum Step {
+    Task(Runnable),
+    Job(Job),
+}
+
 /// Spawns a task on `runtime`, which must have at least two threads.
 pub fn spawn(runtime: &Handle, mut task: Task) {
     let mut was_slow = false;
     let timed = poll_fn(move |cx| {
         if was_slow {
-            dissolve_group();
+            WORKER.with(|worker| dissolve(worker));
         }
         let began = Instant::now();
         let polled = task.as_mut().poll(cx);
@@ -75,121 +95,173 @@ pub fn spawn(runtime: &Handle, mut task: Task) {
 }
 
 /// Runs short blocking `work` on this thread once the tasks of its group have nothing more to do. Passes it to
-/// `elsewhere` if the thread is busy or runs no task, or if another thread is blocked by such work.
+/// `elsewhere` if the thread runs no group, if the group has had a job, or if another thread is blocked by one.
 pub fn block_after_tasks(work: Blocking, elsewhere: impl FnOnce(Blocking) + Send + 'static) {
-    let mut job = Some(Job { work, elsewhere: Box::new(elsewhere) });
-    CURRENT.with_borrow_mut(|current| {
-        if let Current::Running(Group { job: free @ None, .. }) = current {
-            *free = job.take();
-        }
+    let job = Job { work, elsewhere: Box::new(elsewhere) };
+    let refused = WORKER.with(|worker| match &mut worker.lock().wakes_into {
+        Destination::Running(group) if group.job.is_none() => group.job.replace(job),
+        _ => Some(job),
     });
-    if let Some(job) = job {
+    if let Some(job) = refused {
         job.send_away();
     }
 }
 
 /// Runs `work` on this thread, whose other tasks go on elsewhere meanwhile.
 pub fn block_in_place<T>(work: impl FnOnce() -> T) -> T {
-    dissolve_group();
+    WORKER.with(|worker| dissolve(worker));
     #[expect(clippy::disallowed_methods, reason = "the group's tasks are handed over too")]
     tokio::task::block_in_place(work)
 }
 
 fn schedule(runtime: &Handle, task: Runnable) {
-    let mut task = Some(task);
     // A thread that is ending may still wake tasks, when it has no thread-local values any more.
-    let begun = CURRENT.try_with(|current| {
-        let current = &mut *current.borrow_mut();
-        match current {
-            Current::Running(group) => {
-                group.take(&mut task);
-                group.holds_up_another |= task.is_some();
-                None
+    let Ok(worker) = WORKER.try_with(Arc::clone) else { return submit(runtime, Group::of(runtime, task)) };
+    // Declared first, so that it is dropped after the lock: dropping a group's tasks may wake others.
+    let submitted;
+    let mut locked = worker.lock();
+    match &mut locked.wakes_into {
+        Destination::Running(group) if group.has_room() => group.tasks.push_back(task),
+        Destination::Submitted(last) => {
+            submitted = last.upgrade();
+            if let Some(submitted) = &submitted
+                && let Some(group) = submitted.lock().as_mut().filter(|group| group.has_room())
+            {
+                return group.tasks.push_back(task);
             }
-            Current::Waiting(waiting) => {
-                if let Some(waiting) = waiting.upgrade()
-                    && let Some(group) = &mut *waiting.lock()
-                {
-                    group.take(&mut task);
-                }
-                let group = Group::of(runtime, task.take()?);
-                *waiting = Arc::downgrade(&group);
-                Some(group)
-            }
-            Current::Busy => None,
+            let group = Group::of(runtime, task);
+            *last = Arc::downgrade(&group);
+            drop(locked);
+            submit(runtime, group);
         }
-    });
-    if let Some(group) = begun.ok().flatten().or_else(|| Some(Group::of(runtime, task?))) {
-        submit(runtime, group);
+        Destination::Running(_) | Destination::NewGroup => {
+            drop(locked);
+            submit(runtime, Group::of(runtime, task));
+            wake_another_thread(runtime);
+        }
     }
 }
 
-fn submit(runtime: &Handle, group: Arc<Mutex<Option<Group>>>) {
+fn submit(runtime: &Handle, group: Arc<Submitted>) {
     runtime.spawn(async move {
         let group = group.lock().take().expect("a group begins once");
-        run(group);
+        WORKER.with(|worker| run(worker, group));
     });
 }
 
-fn run(mut group: Group) {
-    let end = Instant::now() + TIME_MAX;
-    group.holds_up_another = CURRENT.with_borrow(|current| match current {
-        Current::Waiting(waiting) => waiting.upgrade().is_some_and(|other| other.lock().is_some()),
-        Current::Running(_) | Current::Busy => false,
-    });
-    CURRENT.set(Current::Running(group));
-    let next = |current: &mut Current| match current {
-        Current::Running(group) => group.tasks.pop_front(),
-        Current::Waiting(_) | Current::Busy => None,
-    };
-    while let Some(task) = CURRENT.with_borrow_mut(next) {
-        task.run();
-        if Instant::now() > end || !coop::has_budget_remaining() {
-            dissolve_group();
-        }
-    }
-    if let Current::Running(Group { runtime, job: Some(job), holds_up_another, .. }) =
-        CURRENT.replace(Current::Waiting(Weak::new()))
+/// Has another thread run the groups that this one has submitted, and poll the sockets and timers afterwards. tokio
+/// reserves the last task that a thread has spawned for that thread, so an empty one takes its place.
+fn wake_another_thread(runtime: &Handle) {
+    runtime.spawn(async {});
+}
+
+fn run(worker: &Mutex<Worker>, group: Group) {
+    let mut began = Instant::now();
+    let runtime = group.runtime.clone();
+    let running = Worker { wakes_into: Destination::Running(group), began: Some(began) };
+    let before = std::mem::replace(&mut *worker.lock(), running);
+    if let Destination::Submitted(last) = before.wakes_into
+        && last.upgrade().is_some_and(|last| last.lock().is_some())
     {
-        match WATCHDOG.as_ref() {
-            Some(watchdog) if !holds_up_another => watchdog.run(runtime, job),
-            _ => job.send_away(),
+        wake_another_thread(&runtime);
+    }
+    // This makes a system call only after a pause between the groups.
+    WATCHDOG.unpark();
+    let mut has_blocked = false;
+    loop {
+        let Some(step) = worker.lock().next_step() else { return };
+        match step {
+            Step::Task(task) => drop(task.run()),
+            Step::Job(job) if has_blocked || IS_JOB_RUNNING.swap(true, Ordering::Acquire) => job.send_away(),
+            Step::Job(job) => {
+                (job.work)();
+                IS_JOB_RUNNING.store(false, Ordering::Release);
+                has_blocked = true;
+                began = Instant::now();
+            }
+        }
+        if began.elapsed() >= TIME_MAX || !coop::has_budget_remaining() {
+            dissolve(worker);
         }
     }
 }
 
-/// If this thread runs a group, leaves the rest of it to other threads, and the tasks that it wakes from now on.
-fn dissolve_group() {
-    let running = CURRENT.with_borrow_mut(|current| match current {
-        Current::Running(_) => Some(std::mem::replace(current, Current::Busy)),
-        Current::Waiting(_) | Current::Busy => None,
-    });
-    let Some(Current::Running(Group { runtime, tasks, job, .. })) = running else { return };
-    for task in tasks {
-        submit(&runtime, Group::of(&runtime, task));
-    }
+/// If the worker runs a group, leaves the rest of it to other threads, and also the tasks that it wakes from now on.
+/// Returns the group's runtime.
+fn dissolve(worker: &Mutex<Worker>) -> Option<Handle> {
+    let Group { runtime, tasks, job } = worker.lock().take_group()?;
     if let Some(job) = job {
         job.send_away();
+    }
+    if !tasks.is_empty() {
+        tasks.into_iter().for_each(|task| submit(&runtime, Group::of(&runtime, task)));
+        wake_another_thread(&runtime);
+    }
+    Some(runtime)
+}
+
+/// Dissolves the groups that are stuck. Sleeps without a timer while no group has begun lately.
+fn watch() {
+    loop {
+        let mut next_check = None;
+        let workers: Vec<_> = WORKERS.lock().iter().filter_map(Weak::upgrade).collect();
+        for worker in workers {
+            let Some(began) = worker.lock().began else { continue };
+            if let Some(left) = STUCK_AFTER.checked_sub(began.elapsed()) {
+                next_check = next_check.max(Some(left));
+            } else if let Some(runtime) = dissolve(&worker) {
+                wake_another_thread(&runtime);
+            }
+        }
+        match next_check {
+            Some(left) => thread::sleep(left),
+            None => thread::park(),
+        }
+    }
+}
+
+impl Worker {
+    fn register() -> Arc<Mutex<Worker>> {
+        let worker =
+            Arc::new(Mutex::new(Worker { wakes_into: Destination::Submitted(Weak::new()), began: None }));
+        let mut workers = WORKERS.lock();
+        workers.retain(|worker| worker.strong_count() > 0);
+        workers.push(Arc::downgrade(&worker));
+        worker
+    }
+
+    /// Returns what its group does next, or else ends the group.
+    fn next_step(&mut self) -> Option<Step> {
+        if let Destination::Running(group) = &mut self.wakes_into
+            && let Some(step) =
+                group.tasks.pop_front().map(Step::Task).or_else(|| group.job.take().map(Step::Job))
+        {
+            return Some(step);
+        }
+        self.wakes_into = Destination::Submitted(Weak::new());
+        None
+    }
+
+    fn take_group(&mut self) -> Option<Group> {
+        match std::mem::replace(&mut self.wakes_into, Destination::NewGroup) {
+            Destination::Running(group) => Some(group),
+            other => {
+                self.wakes_into = other;
+                None
+            }
+        }
     }
 }
 
 impl Group {
-    fn of(runtime: &Handle, task: Runnable) -> Arc<Mutex<Option<Group>>> {
+    fn of(runtime: &Handle, task: Runnable) -> Arc<Submitted> {
         let mut tasks = VecDeque::with_capacity(TASKS_MAX);
         tasks.push_back(task);
-        Arc::new(Mutex::new(Some(Group {
-            runtime: runtime.clone(),
-            tasks,
-            job: None,
-            holds_up_another: false,
-        })))
+        Arc::new(Mutex::new(Some(Group { runtime: runtime.clone(), tasks, job: None })))
     }
 
-    /// Takes the task, if there is room for it.
-    fn take(&mut self, task: &mut Option<Runnable>) {
-        if self.tasks.len() < TASKS_MAX {
-            self.tasks.extend(task.take());
-        }
+    fn has_room(&self) -> bool {
+        self.tasks.len() < TASKS_MAX
     }
 }
 
@@ -199,66 +271,9 @@ impl Job {
     }
 }
 
-/// Started by the first job. `None` if its thread cannot be started.
-static WATCHDOG: LazyLock<Option<Watchdog>> = LazyLock::new(Watchdog::start);
-
-/// Lets one job at a time block a thread of tokio, and wakes another thread if that takes long. So a disk that hangs
-/// stops nothing else.
-struct Watchdog {
-    thread: Thread,
-    last: Arc<Mutex<LastJob>>,
-}
-
-struct LastJob {
-    began: Instant,
-    /// The runtime whose thread it blocks, until it has ended.
-    blocks: Option<Handle>,
-}
-
-impl Watchdog {
-    fn start() -> Option<Watchdog> {
-        let last = Arc::new(Mutex::new(LastJob { began: Instant::now(), blocks: None }));
-        let watched = Arc::clone(&last);
-        let started = thread::Builder::new().name("chronik-watch".to_owned()).spawn(move || watch(&watched));
-        Some(Watchdog { thread: started.ok()?.thread().clone(), last })
-    }
-
-    fn run(&self, runtime: Handle, job: Job) {
-        {
-            let mut last = self.last.lock();
-            if last.blocks.is_some() {
-                drop(last);
-                return job.send_away();
-            }
-            *last = LastJob { began: Instant::now(), blocks: Some(runtime) };
-        }
-        // This makes a system call only after a pause between the jobs.
-        self.thread.unpark();
-        (job.work)();
-        self.last.lock().blocks = None;
-    }
-}
-
-fn watch(last: &Mutex<LastJob>) {
-    loop {
-        let (began, blocks) = {
-            let last = last.lock();
-            (last.began, last.blocks.clone())
-        };
-        if let Some(left) = BLOCKED_MAX.checked_sub(began.elapsed()) {
-            thread::sleep(left);
-            continue;
-        }
-        if let Some(runtime) = blocks {
-            // The thread that wakes up for this task takes over the sockets and timers afterwards.
-            runtime.spawn(async {});
-        }
-        thread::park();
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::AtomicUsize;
     use std::sync::mpsc;
 
     use tokio::runtime::{Builder, Runtime};
@@ -304,17 +319,48 @@ mod tests {
     }
 
     #[test]
-    fn a_task_that_blocks_in_place_does_not_hold_up_those_that_it_has_woken() {
+    fn a_task_that_hangs_does_not_hold_up_those_that_it_has_woken() {
         let runtime = runtime();
         let (wake, woken) = oneshot::channel();
         let (reply, replies) = mpsc::channel();
         let (report, reports) = mpsc::channel();
-        spawn(runtime.handle(), Box::pin(async move { reply.send(woken.await).unwrap() }));
-        let blocking = async move {
-            wake.send(()).unwrap();
-            report.send(block_in_place(|| replies.recv_timeout(WAIT_MAX))).unwrap();
+        let (is_waiting, waits) = mpsc::channel();
+        let waiting = async move {
+            is_waiting.send(()).unwrap();
+            reply.send(woken.await).unwrap();
         };
-        spawn(runtime.handle(), Box::pin(blocking));
+        spawn(runtime.handle(), Box::pin(waiting));
+        waits.recv().unwrap();
+        let hanging = async move {
+            wake.send(()).unwrap();
+            report.send(replies.recv_timeout(WAIT_MAX)).unwrap();
+        };
+        spawn(runtime.handle(), Box::pin(hanging));
         assert_eq!(reports.recv().unwrap(), Ok(Ok(())));
+    }
+
+    #[test]
+    fn slow_tasks_that_become_ready_together_run_in_parallel() {
+        let runtime = runtime();
+        let running = Arc::new(AtomicUsize::new(0));
+        let (report, reports) = mpsc::channel();
+        for _ in 0..2 {
+            let running = Arc::clone(&running);
+            let report = report.clone();
+            let slow = async move {
+                loop {
+                    let others = running.fetch_add(1, Ordering::SeqCst);
+                    thread::sleep(2 * TIME_MAX);
+                    running.fetch_sub(1, Ordering::SeqCst);
+                    if report.send(others).is_err() {
+                        return;
+                    }
+                    tokio::task::yield_now().await;
+                }
+            };
+            spawn(runtime.handle(), Box::pin(slow));
+        }
+        let overlaps = reports.iter().take(10_000).filter(|others| *others > 0);
+        assert_eq!(overlaps.take(20).count(), 20);
     }
 }

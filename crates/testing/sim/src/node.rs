@@ -9,7 +9,6 @@ use chronik_broker::{Node, NodeOptions, in_force};
 use chronik_config::{NodeConfig, Validator};
 use chronik_fakes::disk::MemoryDisk;
 use chronik_log::Files;
-use chronik_log::JournalOptions;
 use chronik_metadata::cluster::InitialLevels;
 use chronik_runtime::env::Env;
 use chronik_types::{NodeId, SortedMap, TopicId};
@@ -49,7 +48,7 @@ pub struct SimNode {
     pub reserve_bytes: u64,
     /// How many idle files the node keeps open.
     pub open_files_max: usize,
-    /// See [`JournalOptions::busy_appends`].
+    /// See [`chronik_log::JournalOptions::busy_appends`].
     pub busy_appends: usize,
     /// The node's file. A change applies at the next start.
     pub file: SortedMap<String, String>,
@@ -104,7 +103,7 @@ impl SimNode {
             reserve_bytes: 0,
             open_files_max: 8,
             // Every other node soon counts as busy, and buffers its appends.
-            busy_appends: if of.id.0 % 2 == 0 { 3 } else { JournalOptions::BUSY_APPENDS },
+            busy_appends: if of.id.0 % 2 == 0 { 3 } else { usize::MAX },
             world: world.clone(),
             network: network.clone(),
             file: plan.configuration(of),

@@ -384,7 +384,7 @@ impl State {
         }
     }
 
-    /// Applies the controller's ISR, from the metadata image or from the response to a proposal.
+    /// Applies the ISR of the metadata image.
     fn apply_isr(
         &mut self,
         epoch: PartitionEpoch,

@@ -69,6 +69,8 @@ const THREAD_LIFETIME: Duration = Duration::from_mins(1);
 pub(crate) struct TokioEnv {
     runtime: Handle,
     started: Instant,
+    /// With several, a sync of one must not keep the requests for the others from being read.
+    has_one_log_dir: bool,
     control: Lane,
     background: Arc<Lane>,
     read_ahead: Lane,
@@ -126,6 +128,7 @@ impl TokioEnv {
         Ok(Arc::new(TokioEnv {
             runtime,
             started,
+            has_one_log_dir: node.log_dirs.len() == 1,
             control,
             background,
             read_ahead,
@@ -283,7 +286,7 @@ impl Env for TokioEnv {
     fn block(&self, urgency: Urgency, work: Blocking) {
         match urgency {
             Urgency::Inline => scheduler::block_in_place(work),
-            Urgency::Quick => {
+            Urgency::Quick if self.has_one_log_dir => {
                 let background = Arc::clone(&self.background);
                 let span = self.span.clone();
                 scheduler::block_after_tasks(Box::new(move || span.in_scope(work)), move |work| {
@@ -291,7 +294,7 @@ impl Env for TokioEnv {
                 });
             }
             Urgency::Control | Urgency::Handover => self.control.push(work),
-            Urgency::Background => self.background.push(work),
+            Urgency::Quick | Urgency::Background => self.background.push(work),
             Urgency::ReadAhead => self.read_ahead.push(work),
             Urgency::Maintenance => self.maintenance.push(work),
             Urgency::Heavy => self.block_for(&Owner::node(""), work),
