@@ -21,8 +21,7 @@ SOCKET_SENDS_MAX = 9
 SOCKET_RECEIVES_MAX = 10
 
 PARTITIONS, CONSUMERS = 10, 2
-# After the warm-up, appends go to write buffers, and reads come from memory.
-WARM_UP_RECORDS, RECORDS = 400, 200
+RECORDS = 200
 # `read` and `write` are left out: the nodes use them to wake threads, and not for logs or sockets.
 CALLS = {
     "file reads": ["pread64", "preadv", "preadv2"],
@@ -62,8 +61,14 @@ def test_a_lone_record_takes_few_calls_on_files_and_sockets(servers):
             assert message is not None, f"record {number} did not arrive"
             assert (message.error(), message.value()) == (None, value)
 
-    for _ in range(WARM_UP_RECORDS):
-        pass_record()
+    def is_buffered():
+        logs = [log for node in cluster.nodes.values() for log in node.data.glob(f"{topic}-*/*.log")]
+        sizes = [log.stat().st_size for log in logs]
+        for _ in range(PARTITIONS):
+            pass_record()
+        return len(logs) == 3 * PARTITIONS and sizes == [log.stat().st_size for log in logs]
+
+    proc.wait_until("the load is steady, and its appends go to write buffers", is_buffered, every=0)
     summary, pids = servers.directory / "calls.txt", [node.pid for node in cluster.nodes.values()]
     tracer = servers.program("strace", [strace, "-c", "-f", "-U", "calls,name", "-o", summary,
                                         *(f"-p{pid}" for pid in pids)])

@@ -2,14 +2,13 @@
 //!
 //! A produce request wakes the followers' connections, needs a sync, and then wakes the consumers'. tokio would wake a
 //! second thread for each of these steps, which costs more than the step itself. So tasks that become ready together
-//! form a *group*, which is a single task to tokio. Groups are bounded in size and time, so under load tokio has many of
-//! them to spread over its threads.
+//! form a *group*, which is a single task to tokio. Groups are bounded in size and time, and a thread that is busy
+//! forms none, so that tokio spreads a load over its threads.
 //!
 //! A group may include one blocking job, such as a small sync. Its thread polls no socket meanwhile, and no other thread is
 //! woken to do so. Instead a watchdog *dissolves* a group whose thread is stuck: its tasks go on elsewhere.
 
 use std::collections::VecDeque;
-use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, Weak};
 use std::thread::{self, Thread};
@@ -23,8 +22,10 @@ use tokio::task::coop;
 
 /// The most tasks that wait in a group.
 const TASKS_MAX: usize = 8;
-/// A group is dissolved after this time, not counting its job. A task that takes longer by itself is next polled alone.
+/// A group is dissolved after this time, not counting its job.
 const TIME_MAX: Duration = Duration::from_millis(1);
+/// A thread is busy if it has run tasks for more than half of this time.
+const LOAD_WINDOW: Duration = Duration::from_millis(20);
 /// The watchdog dissolves a group that has run for this long, or at most twice as long.
 const STUCK_AFTER: Duration = Duration::from_millis(40);
 
@@ -44,6 +45,15 @@ struct Worker {
     wakes_into: Destination,
     /// When it began its last group.
     began: Option<Instant>,
+    load: Load,
+}
+
+/// How much of its time a thread spends on tasks.
+struct Load {
+    window_began: Instant,
+    in_tasks: Duration,
+    /// The result of the last window.
+    is_busy: bool,
 }
 
 /// Where the tasks go that a thread wakes.
@@ -77,19 +87,9 @@ enum Step {
 }
 
 /// Spawns a task on `runtime`, which must have at least two threads.
-pub fn spawn(runtime: &Handle, mut task: Task) {
-    let mut was_slow = false;
-    let timed = poll_fn(move |cx| {
-        if was_slow {
-            WORKER.with(|worker| dissolve(worker));
-        }
-        let began = Instant::now();
-        let polled = task.as_mut().poll(cx);
-        was_slow = began.elapsed() > TIME_MAX;
-        polled
-    });
+pub fn spawn(runtime: &Handle, task: Task) {
     let runtime = runtime.clone();
-    let (runnable, handle) = async_task::spawn(timed, move |runnable| schedule(&runtime, runnable));
+    let (runnable, handle) = async_task::spawn(task, move |runnable| schedule(&runtime, runnable));
     handle.detach();
     runnable.schedule();
 }
@@ -120,12 +120,14 @@ fn schedule(runtime: &Handle, task: Runnable) {
     // Declared first, so that it is dropped after the lock: dropping a group's tasks may wake others.
     let submitted;
     let mut locked = worker.lock();
+    // One task may always wait, as it does in tokio.
+    let tasks_max = if locked.load.is_busy { 1 } else { TASKS_MAX };
     match &mut locked.wakes_into {
-        Destination::Running(group) if group.has_room() => group.tasks.push_back(task),
+        Destination::Running(group) if group.tasks.len() < tasks_max => group.tasks.push_back(task),
         Destination::Submitted(last) => {
             submitted = last.upgrade();
             if let Some(submitted) = &submitted
-                && let Some(group) = submitted.lock().as_mut().filter(|group| group.has_room())
+                && let Some(group) = submitted.lock().as_mut().filter(|group| group.tasks.len() < tasks_max)
             {
                 return group.tasks.push_back(task);
             }
@@ -156,33 +158,37 @@ fn wake_another_thread(runtime: &Handle) {
 }
 
 fn run(worker: &Mutex<Worker>, group: Group) {
-    let mut began = Instant::now();
+    let began = Instant::now();
     let runtime = group.runtime.clone();
-    let running = Worker { wakes_into: Destination::Running(group), began: Some(began) };
-    let before = std::mem::replace(&mut *worker.lock(), running);
-    if let Destination::Submitted(last) = before.wakes_into
+    let before = worker.lock().begin(group, began);
+    if let Destination::Submitted(last) = before
         && last.upgrade().is_some_and(|last| last.lock().is_some())
     {
         wake_another_thread(&runtime);
     }
     // This makes a system call only after a pause between the groups.
     WATCHDOG.unpark();
-    let mut has_blocked = false;
+    let mut in_job = None;
+    let mut now = began;
     loop {
-        let Some(step) = worker.lock().next_step() else { return };
-        match step {
-            Step::Task(task) => drop(task.run()),
-            Step::Job(job) if has_blocked || IS_JOB_RUNNING.swap(true, Ordering::Acquire) => job.send_away(),
-            Step::Job(job) => {
-                (job.work)();
-                IS_JOB_RUNNING.store(false, Ordering::Release);
-                has_blocked = true;
-                began = Instant::now();
-            }
-        }
-        if began.elapsed() >= TIME_MAX || !coop::has_budget_remaining() {
+        let in_tasks = (now - began).saturating_sub(in_job.unwrap_or_default());
+        if in_tasks >= TIME_MAX || !coop::has_budget_remaining() {
             dissolve(worker);
         }
+        let step = worker.lock().next_step();
+        match step {
+            None => return worker.lock().load.add(in_tasks, now),
+            Some(Step::Task(task)) => drop(task.run()),
+            Some(Step::Job(job)) if in_job.is_some() || IS_JOB_RUNNING.swap(true, Ordering::Acquire) => {
+                job.send_away()
+            }
+            Some(Step::Job(job)) => {
+                (job.work)();
+                IS_JOB_RUNNING.store(false, Ordering::Release);
+                in_job = Some(now.elapsed());
+            }
+        }
+        now = Instant::now();
     }
 }
 
@@ -222,12 +228,22 @@ fn watch() {
 
 impl Worker {
     fn register() -> Arc<Mutex<Worker>> {
-        let worker =
-            Arc::new(Mutex::new(Worker { wakes_into: Destination::Submitted(Weak::new()), began: None }));
+        let load = Load { window_began: Instant::now(), in_tasks: Duration::ZERO, is_busy: false };
+        let worker = Arc::new(Mutex::new(Worker {
+            wakes_into: Destination::Submitted(Weak::new()),
+            began: None,
+            load,
+        }));
         let mut workers = WORKERS.lock();
         workers.retain(|worker| worker.strong_count() > 0);
         workers.push(Arc::downgrade(&worker));
         worker
+    }
+
+    /// Returns where its wake-ups have gone until now.
+    fn begin(&mut self, group: Group, now: Instant) -> Destination {
+        self.began = Some(now);
+        std::mem::replace(&mut self.wakes_into, Destination::Running(group))
     }
 
     /// Returns what its group does next, or else ends the group.
@@ -253,15 +269,21 @@ impl Worker {
     }
 }
 
+impl Load {
+    fn add(&mut self, in_tasks: Duration, now: Instant) {
+        self.in_tasks += in_tasks;
+        let window = now - self.window_began;
+        if window >= LOAD_WINDOW {
+            *self = Load { window_began: now, in_tasks: Duration::ZERO, is_busy: self.in_tasks > window / 2 };
+        }
+    }
+}
+
 impl Group {
     fn of(runtime: &Handle, task: Runnable) -> Arc<Submitted> {
         let mut tasks = VecDeque::with_capacity(TASKS_MAX);
         tasks.push_back(task);
         Arc::new(Mutex::new(Some(Group { runtime: runtime.clone(), tasks, job: None })))
-    }
-
-    fn has_room(&self) -> bool {
-        self.tasks.len() < TASKS_MAX
     }
 }
 
@@ -340,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn slow_tasks_that_become_ready_together_run_in_parallel() {
+    fn busy_tasks_that_become_ready_together_run_in_parallel() {
         let runtime = runtime();
         let running = Arc::new(AtomicUsize::new(0));
         let (report, reports) = mpsc::channel();
@@ -350,7 +372,7 @@ mod tests {
             let slow = async move {
                 loop {
                     let others = running.fetch_add(1, Ordering::SeqCst);
-                    thread::sleep(2 * TIME_MAX);
+                    thread::sleep(TIME_MAX / 4);
                     running.fetch_sub(1, Ordering::SeqCst);
                     if report.send(others).is_err() {
                         return;

@@ -71,13 +71,14 @@ pub struct JournalOptions {
     pub bytes_max: usize,
     /// `chronik.journal.dir`: where the journal's files are, if not in the log directory.
     pub dir: Option<PathBuf>,
-    /// Small appends go to write buffers once there have been this many in about 16 s, without a pause.
+    /// From so many small appends in a [`Journal::TICK`] on, they go to write buffers. So they do if a hundredth as many
+    /// come in tick after tick.
     pub busy_appends: usize,
 }
 
 impl JournalOptions {
     /// The usual value of [`JournalOptions::busy_appends`].
-    pub const BUSY_APPENDS: usize = 300;
+    pub const BUSY_APPENDS: usize = 1000;
 
     /// The options of a journal in its log directory.
     pub fn new(bytes_max: usize) -> JournalOptions {

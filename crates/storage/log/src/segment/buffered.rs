@@ -37,8 +37,8 @@ const MARGIN: Space = Space { available_bytes: 1 << 30, total_bytes: 0, availabl
 const NEW_LOG: (u64, u64) = (3 * 4096, 3);
 /// The memory that a buffered append takes beside its batches, in bytes.
 const OVERHEAD: usize = 256;
-/// An append counts as recent for about this many ticks of the journal.
-const RECENT_TICKS: usize = 32;
+/// A load is steady after this many ticks in a row, each with more than a hundredth of the appends of a busy one.
+const STEADY_TICKS: usize = 3;
 
 /// The write buffers of a log directory.
 #[derive(Debug)]
@@ -53,12 +53,11 @@ pub(crate) struct WriteBuffers {
     count_max: AtomicUsize,
     /// Whether a flush has closed a file without a sync.
     closed_unsynced: AtomicBool,
-    /// The number of small appends in this tick and in the one before.
+    /// The number of small appends in this tick and in the one before, and from how many on all are buffered.
     appends: [AtomicUsize; 2],
-    /// The small appends of the earlier ticks since the last pause. Each tick forgets a part of them.
-    earlier_appends: AtomicUsize,
-    /// From this many recent appends on, all are buffered.
     busy_appends: usize,
+    /// See [`STEADY_TICKS`].
+    steady_ticks: AtomicUsize,
     /// Whether an earlier tick has had appends. Until then the node is starting, and has not paused.
     has_appended: AtomicBool,
     /// The [`Policy`] as of the last round or tick, so that no append has to ask the device.
@@ -185,9 +184,9 @@ impl WriteBuffers {
             count_max: AtomicUsize::new(0),
             closed_unsynced: AtomicBool::new(false),
             appends: Default::default(),
-            earlier_appends: AtomicUsize::new(0),
             has_appended: AtomicBool::new(false),
             busy_appends,
+            steady_ticks: AtomicUsize::new(0),
             write_early_from_bytes: AtomicU64::new(u64::MAX),
             bypass_journal_from_bytes: AtomicU64::new(u64::MAX),
             registry: Mutex::default(),
@@ -222,15 +221,19 @@ impl WriteBuffers {
         self.set_space(space);
         let count = self.appends[0].swap(0, Ordering::Relaxed);
         self.appends[1].store(count, Ordering::Relaxed);
-        let earlier = if count == 0 { 0 } else { self.earlier_appends.load(Ordering::Relaxed) };
-        self.earlier_appends.store(earlier - earlier / RECENT_TICKS + count, Ordering::Relaxed);
+        if count > self.busy_appends / 100 {
+            self.steady_ticks.fetch_add(1, Ordering::Relaxed);
+        } else {
+            self.steady_ticks.store(0, Ordering::Relaxed);
+        }
         self.has_appended.fetch_or(count > 0, Ordering::Relaxed);
     }
 
-    /// Counts a small append. Returns whether there are so many that a write for each would be a burden.
+    /// Counts a small append. Returns whether they come in a large burst or steadily, so that many can share a write.
     pub(crate) fn count_append(&self) -> bool {
-        let in_this_tick = self.appends[0].fetch_add(1, Ordering::Relaxed);
-        in_this_tick + self.earlier_appends.load(Ordering::Relaxed) >= self.busy_appends
+        let [now, before] = &self.appends;
+        now.fetch_add(1, Ordering::Relaxed).max(before.load(Ordering::Relaxed)) >= self.busy_appends
+            || self.steady_ticks.load(Ordering::Relaxed) >= STEADY_TICKS
     }
 
     /// Whether no append has been counted for a whole tick.
