@@ -511,6 +511,29 @@ impl LogDir {
         Ok(renamed)
     }
 
+    /// Returns the stray logs that are not empty, each with its topic's id if that is stored. A long name is shortened.
+    ///
+    /// # Errors
+    /// A folder cannot be read.
+    pub fn stray_logs(&self) -> Result<Vec<(TopicPartition, Option<TopicId>)>, LogError> {
+        let disk = self.files.disk();
+        let mut strays = Vec::new();
+        for entry in disk.names(&self.path).context("list", &self.path)? {
+            let Some(DirName { topic_partition, kind: DirKind::Stray }) = DirName::parse(&entry.name) else {
+                continue;
+            };
+            let folder = self.path.join(&entry.name);
+            let files = disk.list(&folder).context("list", &folder)?;
+            if files
+                .iter()
+                .any(|file| file.len > 0 && Path::new(&file.name).extension() == Some("log".as_ref()))
+            {
+                strays.push((topic_partition, self.look_into(&folder, None)?.topic_id));
+            }
+        }
+        Ok(strays)
+    }
+
     /// Undoes [`LogDir::set_stray`], durably. The partition must have no log here.
     ///
     /// # Errors

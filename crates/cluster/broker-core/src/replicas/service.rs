@@ -11,7 +11,8 @@ use chronik_replica::schedule::{Next, Work};
 use chronik_runtime::metrics::Page;
 use chronik_runtime::usage::DirUsage;
 use chronik_types::acl::ResourceType;
-use chronik_types::permit::{Deletion, Reason};
+use chronik_types::permit::{self, Deletion, Reason};
+use chronik_types::{Offset, TopicId};
 use futures_util::future::BoxFuture;
 
 use super::replication::{self, stalls};
@@ -80,8 +81,8 @@ impl Replicas {
         load::start(self);
     }
 
-    /// Returns what retention and compaction are going to take of the users' logs here, and the deleted topics whose
-    /// time is over. Blocks.
+    /// Returns what retention and compaction are going to take of the users' logs here, the stray logs of partitions
+    /// that the metadata lacks, and the deleted topics whose time is over. Blocks.
     fn ask_logs(&self) -> Pending {
         let now = self.cluster.clocks.date(&*self.cluster.env);
         let mut pending = Pending::default();
@@ -96,6 +97,21 @@ impl Replicas {
             .unknown
             .extend(self.unserved().iter().map(|(name, _)| format!("its log of {name} is not open")));
         let image = self.cluster.image();
+        for dir in self.broker_dirs().filter(|dir| !dir.data.is_unusable()) {
+            match dir.log_dir.stray_logs() {
+                Ok(strays) => pending.add(strays.into_iter().filter_map(|(name, id)| {
+                    let id = id.unwrap_or(TopicId::ZERO);
+                    let is_known =
+                        image.state.topic(id).is_some_and(|it| it.partition(name.partition).is_some());
+                    let extent = permit::Extent::Offsets(name.partition, Offset::ZERO..Offset::ZERO);
+                    (!is_known).then(|| Deletion {
+                        extent,
+                        ..Deletion::of_topic(Reason::UnknownTopic, &name.topic, id)
+                    })
+                })),
+                Err(error) => pending.unknown.push(format!("its stray logs cannot be read: {error}")),
+            }
+        }
         let kept_ms = self.cluster.config().undelete.kept_ms;
         pending.add(image.state.kept_ids().filter_map(|id| {
             let kept = image.state.kept_topic(id)?;
