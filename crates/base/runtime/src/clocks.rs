@@ -172,12 +172,18 @@ impl Clocks {
     /// the clock [is trusted](Clocks::is_trusted).
     pub fn expiry_time(&self, env: &dyn Env) -> Millis {
         let own = env.now();
+        if chronik_types::planted!(ExpireByOwnClock) {
+            return own;
+        }
         if self.is_trusted(env) { own.min(read(&self.earlier, env, own)) } else { Millis(0) }
     }
 
     /// Returns the date for new state that expires. It may be far ahead.
     pub fn date(&self, env: &dyn Env) -> Millis {
         let own = env.now();
+        if chronik_types::planted!(DateByEarlierClock) {
+            return own.min(read(&self.earlier, env, own));
+        }
         own.max(read(&self.later, env, own))
     }
 

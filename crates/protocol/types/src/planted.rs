@@ -288,4 +288,14 @@ faults! {
     HealAtOnce,
     /// Automatic balancing ignores `chronik.balance.exclude`.
     MoveExcludedTopics,
+    /// A recovery elects a tiered log without comparing it with the bucket.
+    RecoverWithoutBucket,
+    /// Deleters get their permits while a recovery is unconfirmed.
+    TrustRecoveredMetadata,
+    /// A table goes on from the state that `__tables` names, although the store has a newer one.
+    KeepStaleTable,
+    /// New state is dated by the earlier clock, and a transaction times out by that date.
+    DateByEarlierClock,
+    /// Things expire by the node's own clock, however far it is ahead.
+    ExpireByOwnClock,
 }

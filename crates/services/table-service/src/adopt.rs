@@ -19,7 +19,7 @@ impl Tables {
     /// Points `entry` at the newest whole state of its table. Returns whether that has changed it. The table must not
     /// be committed to if this fails: the newer files would then be swept.
     pub(crate) async fn adopt_newer(&self, entry: &mut Entry) -> Result<bool, Failure> {
-        if entry.outside.is_some() {
+        if entry.outside.is_some() || chronik_types::planted!(KeepStaleTable) {
             return Ok(false);
         }
         let own = self.files.key(&entry.location)?.to_owned();

@@ -95,6 +95,9 @@ impl Tiering {
         partition: &Arc<Partition>,
         saved_start: Offset,
     ) -> Result<(), Failure> {
+        if chronik_types::planted!(RecoverWithoutBucket) {
+            return Ok(());
+        }
         let id = id_of(partition);
         let local = partition.log_end().ok_or(Failure::Stale)?;
         let start = local.start.max(saved_start);

@@ -6,6 +6,8 @@
 //! | `elect`, `reassign` and so on | a request that no command sends (see `requests`) |
 //! | `load KIND TOPIC [GROUP]` | starts a client (see `load`) |
 //! | `load KIND SCHEDULE for TARGET` | starts a producer of records that are due later |
+//! | `unique-keys` | from now on, producers overwrite few of their records |
+//! | `expire TOPIC` | it has the shortest retention for a second |
 //! | `pause GROUP` | its clients leave, until the next check |
 //! | `node N stop`, `kill`, `start` | |
 //! | `node N restart [KEY=VALUE]` | the line is added to its file, until the next check |
@@ -16,6 +18,7 @@
 //! | `check` | ends a round |
 //! | `disaster` | the cluster is lost, and restored from its bucket |
 //! | `undelete TOPIC` | it is deleted and undeleted, between two checks |
+//! | `wrong-clock N DAYS` | its clock is so far ahead, or behind, for some seconds between two checks |
 //! | `backup` | a snapshot of all disks, at one instant |
 //! | `restore` | all disks go back to it, and the quorum is recovered and confirmed, between two checks |
 //! | `recover [without N]` | the same with only its metadata; node N has lost its disks |
@@ -34,10 +37,10 @@ use chronik_config::{Scope, TableMode, find};
 use chronik_metadata::cluster::InternalTopic;
 use chronik_types::NodeId;
 
-use crate::excuses::{ALL, Excuse, SCHEMAS};
+use crate::excuses::{ALL, Excuse, METADATA_LAG_MS, SCHEMAS};
 use crate::ledger::{Job, Ledger, Place, Scheduled};
 use crate::load::read::{EARLIEST_LOCAL, Replica};
-use crate::operator::{BOUND, Operator, SECRET};
+use crate::operator::{BOUND, Operator, SECRET, Untiering};
 use crate::settings::{Level, TARGET, TIERING, changes_in};
 use crate::site::User;
 use crate::terminal::Outcome;
@@ -58,6 +61,8 @@ const LONG: [&str; 8] = [
 ];
 /// How long the operator waits for other replicas to take over from a node whose disk he replaces.
 const TAKEOVER: Duration = Duration::from_secs(8);
+/// Long enough for retention to run once.
+const RETENTION_TIME: Duration = Duration::from_millis(1200);
 /// The faults that leave every node its memory and its disks.
 const DELAYS: [&str; 6] = ["freeze", "partition", "bad-network", "resets", "clock", "slow-disk"];
 
@@ -80,6 +85,7 @@ impl Operator {
     /// Carries out a line. Returns whether the cluster has accepted it.
     pub(crate) fn act(&mut self, line: &str) -> Result<bool> {
         self.site.note(&format!("> {line}"));
+        self.excuses.now = self.now();
         let line = self.expand(line);
         let words: Vec<&str> = line.split_whitespace().collect();
         let (user, words) = match &words[..] {
@@ -99,6 +105,8 @@ impl Operator {
                 }
                 load::start(&mut *self.site, &self.tasks, &self.terminals[&user], &self.ledger, job)?;
             }
+            ["unique-keys"] => self.ledger.lock().has_unique_keys = true,
+            ["expire", topic] => self.expire(topic)?,
             ["pause", group] => {
                 let clients = &mut self.ledger.lock().clients;
                 clients.iter_mut().filter(|it| it.job.group == group).for_each(|it| it.is_paused = true);
@@ -126,6 +134,7 @@ impl Operator {
             ["check"] => self.check(false)?,
             ["disaster"] => self.disaster()?,
             ["undelete", topic] => self.undelete(topic)?,
+            ["wrong-clock", id, days] => self.wrong_clock(NodeId(id.parse()?), days.parse()?)?,
             ["backup"] => self.back_up()?,
             ["restore"] => self.recover(true, None)?,
             ["recover"] => self.recover(false, None)?,
@@ -165,12 +174,17 @@ impl Operator {
     fn request(&mut self, user: User, words: &[&str]) -> Result<bool> {
         let changes = changes_in(words);
         let began_ms = self.wire.env.now().0;
-        if let ["chronik", "topic", "alter", topic, ..] | ["replace-settings", topic, ..] = words
-            && (words[0] != "chronik"
-                || changes.iter().any(|(key, to)| key == TIERING && to.as_deref() != Some("true")))
-        {
-            self.excuse_remote_records(topic);
-        }
+        let untiered = match *words {
+            ["chronik", "topic", "alter", topic, ..]
+                if changes.iter().any(|(key, to)| key == TIERING && to.as_deref() != Some("true")) =>
+            {
+                Some(topic)
+            }
+            ["replace-settings", topic, ..] => Some(topic),
+            _ => None,
+        };
+        let untiered =
+            untiered.filter(|topic| self.may_be_tiered(topic)).map(|topic| (topic, self.local_starts(topic)));
         let (words, outcome) = match words {
             ["chronik", words @ ..] => (words, self.command(user, &words.join(" "))),
             _ => {
@@ -197,6 +211,11 @@ impl Operator {
         }
         let cause = outcome.result.as_ref().err().and_then(|error| error.downcast_ref::<Error>());
         let is_refused = matches!(cause, Some(Error::Refused { code, .. }) if !code.is_retriable());
+        if !is_refused && let Some((topic, starts)) = untiered {
+            let until_ms =
+                if outcome.result.is_ok() { self.wire.env.now().0 + METADATA_LAG_MS } else { i64::MAX };
+            self.excuse_remote_records(topic, starts, until_ms);
+        }
         if let ["topic", verb @ ("alter" | "delete"), topic, ..] = *words
             && !is_refused
             && (verb == "delete" || changes.iter().any(|(key, _)| key == TARGET))
@@ -376,13 +395,47 @@ impl Operator {
         }
     }
 
-    /// Excuses the records that switching a topic's tiering off may delete: those that no replica has on its disk.
-    pub(crate) fn excuse_remote_records(&mut self, topic: &str) {
-        self.round.untiered.insert(topic.to_owned());
-        let is_moving = !requests::moving(&mut self.client).is_ok_and(|moving| moving.is_empty());
+    /// Lets retention delete the few records that a topic has so far.
+    fn expire(&mut self, topic: &str) -> Result<()> {
+        let level = Level::Topic(topic.to_owned());
+        let before = self.settings.checked.get(&level).and_then(|all| all.get("retention.ms"));
+        let back = before.map_or("--unset retention.ms".to_owned(), |ms| format!("--set retention.ms={ms}"));
+        if self.settings.constant(&level, "cleanup.policy", "") != Some("compact") {
+            self.insist(&format!("topic alter {topic} --set retention.ms=1"))?;
+            self.client.sleep(RETENTION_TIME);
+            self.insist(&format!("topic alter {topic} {back}"))?;
+            self.excuses.expire_until(topic, self.wire.env.now().0 + METADATA_LAG_MS, "retention.ms");
+        }
+        Ok(())
+    }
+
+    fn may_be_tiered(&self, topic: &str) -> bool {
+        self.settings.values(&Level::Topic(topic.to_owned()), TIERING).contains(&Some("true"))
+    }
+
+    /// Excuses the records that switching a topic's tiering off may delete: those below the local `starts`, and those
+    /// that local retention may have removed since, if they were sent before `until_ms`.
+    pub(crate) fn excuse_remote_records(
+        &mut self,
+        topic: &str,
+        starts: Option<Vec<(i32, i64)>>,
+        until_ms: i64,
+    ) {
+        let is_unread = starts.is_none() || self.round.untiered.get(topic).is_some_and(|it| it.is_unread);
+        self.round.untiered.insert(topic.to_owned(), Untiering { until_ms, is_unread });
+        for (partition, start) in starts.into_iter().flatten() {
+            self.excuses.trim(topic, partition, start);
+        }
+    }
+
+    /// Returns the lowest offset of each partition that a replica has on its disk, if that can be told.
+    pub(crate) fn local_starts(&mut self, topic: &str) -> Option<Vec<(i32, i64)>> {
+        if !requests::moving(&mut self.client).is_ok_and(|moving| moving.is_empty()) {
+            return None;
+        }
         let wire = &mut self.wire;
         wire.reset();
-        let starts = self.client.block_on(async {
+        self.client.block_on(async {
             let route = wire.route(topic).await.ok()?;
             let mut starts = Vec::new();
             for (partition, replicas) in (0..).zip(&route.partitions) {
@@ -394,15 +447,7 @@ impl Operator {
                 starts.push((partition, lowest));
             }
             Some(starts)
-        });
-        match starts.filter(|_| !is_moving) {
-            Some(starts) => {
-                for (partition, start) in starts {
-                    self.excuses.trim(topic, partition, start);
-                }
-            }
-            None => self.excuses.give_at_age(Excuse::Expire, topic, 0, "tiering is switched off"),
-        }
+        })
     }
 
     fn at_node(&mut self, node: NodeId, verb: &str, lines: &[&str]) -> Result<bool> {

@@ -95,6 +95,9 @@ pub struct Coverage {
     /// The records that each kind of excuse has concerned, and those that none has.
     pub(crate) excused: SortedMap<Excuse, u64>,
     pub(crate) unexcused: u64,
+    /// The records that were owed at the last check of their run, and those that no excuse has concerned up to then.
+    pub(crate) at_end: u64,
+    pub(crate) unexcused_at_end: u64,
     /// The records that nothing has allowed to leave their topic.
     pub(crate) must_stay: u64,
     /// The records whose topic, table and groups have had no excuse, also for other records.
@@ -145,6 +148,8 @@ impl Coverage {
             *self.excused.entry(*excuse).or_default() += count;
         }
         self.unexcused += other.unexcused;
+        self.at_end += other.at_end;
+        self.unexcused_at_end += other.unexcused_at_end;
         self.must_stay += other.must_stay;
         self.far_from_excuses += other.far_from_excuses;
         self.keys.extend(&other.keys);
@@ -248,10 +253,11 @@ impl fmt::Display for Coverage {
         write!(
             f,
             ", {}% had to stay in their topic, {}% without an excuse of any kind ({}), \
-             {}% without one for anything in their topic, table or groups",
+             {}% without one up to the end of their run, {}% without one for anything in their topic, table or groups",
             percent(self.must_stay),
             percent(self.unexcused),
             joined(excused, ", "),
+            100 * self.unexcused_at_end / self.at_end.max(1),
             percent(self.far_from_excuses)
         )?;
         self.by_libraries.iter().try_for_each(|(kind, count)| write!(f, ", {kind} {count} records"))

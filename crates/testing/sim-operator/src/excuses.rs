@@ -4,6 +4,8 @@
 //! topic's records, retention then concerns only those that are old enough, and an unclean election only those that a
 //! replica may have lacked. The history of a run has each excuse with the word that allows it.
 
+use std::time::Duration;
+
 use chronik_metadata::cluster::{REMOTE_LOG_METADATA_TOPIC, TABLES_TOPIC};
 use chronik_types::{SortedMap, SortedSet};
 
@@ -17,6 +19,8 @@ pub(crate) const SHARE_STATE: &str = "__share_group_state";
 pub(crate) const SCHEMAS: &str = "_schemas";
 pub(crate) const CATALOG: &str = REMOTE_LOG_METADATA_TOPIC;
 pub(crate) const TABLES: &str = TABLES_TOPIC;
+/// How long a broker may take to learn of a change of the metadata.
+pub(crate) const METADATA_LAG_MS: i64 = 1000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Excuse {
@@ -74,7 +78,12 @@ pub(crate) enum Excuse {
 pub(crate) struct Excuses {
     /// The current round.
     pub(crate) round: u32,
-    last: SortedMap<(Excuse, String), u32>,
+    /// When the current step began, or the clients had stopped. An excuse counts from then.
+    pub(crate) now: Duration,
+    /// When each excuse was first given in a round.
+    given: SortedMap<(Excuse, String), SortedMap<u32, Duration>>,
+    /// The last round in which a topic may have lost the records that a replica lacked.
+    partial_losses: SortedMap<String, u32>,
     /// The last round in which a topic may have lost even the records that all its replicas had.
     total_losses: SortedMap<String, u32>,
     /// The shortest time for which each topic has kept records (`Expire`) or tombstones (`Compact`) in this round.
@@ -92,12 +101,19 @@ impl Excuses {
     pub(crate) fn give(&mut self, excuse: Excuse, subject: &str, word: &str) {
         if excuse == Excuse::Lose {
             self.total_losses.insert(subject.to_owned(), self.round);
+            self.partial_losses.insert(subject.to_owned(), self.round);
         }
         self.note(excuse, subject, word);
     }
 
     /// Lets a topic lose the records that one of its replicas may lack.
     pub(crate) fn lose_unreplicated(&mut self, topic: &str, word: &str) {
+        self.partial_losses.insert(topic.to_owned(), self.round);
+        self.note(Excuse::Lose, topic, word);
+    }
+
+    /// Notes that a topic may have lost records, but excuses only those that are [named](Excuses::name).
+    pub(crate) fn lose_named(&mut self, topic: &str, word: &str) {
         self.note(Excuse::Lose, topic, word);
     }
 
@@ -106,6 +122,13 @@ impl Excuses {
         let lifetime_ms = self.lifetimes_ms.entry((excuse, topic.to_owned())).or_insert(age_ms);
         *lifetime_ms = age_ms.min(*lifetime_ms);
         self.note(excuse, topic, word);
+    }
+
+    /// Lets a topic remove the records that were sent up to a time, as retention does.
+    pub(crate) fn expire_until(&mut self, topic: &str, sent_ms: i64, word: &str) {
+        let horizon_ms = self.horizons_ms.entry((Excuse::Expire, topic.to_owned())).or_default();
+        *horizon_ms = sent_ms.max(*horizon_ms);
+        self.note(Excuse::Expire, topic, word);
     }
 
     /// Lets the records age. No clock is ahead of `now_ms`.
@@ -127,14 +150,16 @@ impl Excuses {
     }
 
     fn note(&mut self, excuse: Excuse, subject: &str, word: &str) {
-        if self.last.insert((excuse, subject.to_owned()), self.round) != Some(self.round) {
+        let rounds = self.given.entry((excuse, subject.to_owned())).or_default();
+        if !rounds.contains_key(&self.round) {
+            rounds.insert(self.round, self.now);
             self.notes.push(format!("excuse: {excuse:?} for {subject} up to round {}: {word}", self.round));
         }
     }
 
     /// Gives an excuse for each topic that may have been deleted.
     pub(crate) fn extend_to_deleted(&mut self, excuse: Excuse, word: &str) {
-        let deleted = self.last.keys().filter(|(given, _)| *given == Excuse::Delete);
+        let deleted = self.given.keys().filter(|(given, _)| *given == Excuse::Delete);
         for topic in deleted.map(|(_, topic)| topic.clone()).collect::<Vec<_>>() {
             self.give(excuse, &topic, word);
         }
@@ -150,11 +175,14 @@ impl Excuses {
 
     /// Whether the excuse was given for a record, or for its topic and concerns it.
     pub(crate) fn allows(&self, excuse: Excuse, record: &Sent) -> bool {
-        let is_total = |topic| self.total_losses.get(topic).is_some_and(|last| *last >= record.round);
         let applies = match excuse {
             Excuse::Repeat => !record.is_sent_once,
             Excuse::Expire => self.has_aged(excuse, &record.topic, record.sent_ms),
-            Excuse::Lose => record.holders.is_empty() || is_total(&*record.topic) || is_total(ALL),
+            Excuse::Lose => {
+                let losses =
+                    if record.holders.is_empty() { &self.partial_losses } else { &self.total_losses };
+                has_since(losses, &record.topic, record.round)
+            }
             _ => true,
         };
         record.excuses.contains(&excuse) || applies && self.covers(excuse, &record.topic, record.round)
@@ -166,23 +194,41 @@ impl Excuses {
         let concerns = |subject: &String| {
             subject == ALL || subject.split(' ').next() == Some(&*record.topic) || groups.contains(subject)
         };
-        let given =
-            self.last.iter().filter(|((_, subject), last)| **last >= record.round && concerns(subject));
+        let given = self.given.iter().filter(|((excuse, subject), _)| {
+            concerns(subject) && self.times(*excuse, subject).any(|(round, _)| round >= record.round)
+        });
         let kinds = given.map(|((excuse, _), _)| *excuse).chain(record.excuses.iter().copied());
         kinds.chain(self.may_tear(record).then_some(Excuse::Tear)).collect()
     }
 
+    /// Whether a topic may have been deleted, or lost records that are not named, at any time since `round` began.
+    pub(crate) fn may_lose_any(&self, topic: &str, round: u32) -> bool {
+        self.may_lose_unnamed(topic, round) || self.covers(Excuse::Delete, topic, round)
+    }
+
+    /// Whether a topic may have lost records that are not named, at any time since `round` began.
+    pub(crate) fn may_lose_unnamed(&self, topic: &str, round: u32) -> bool {
+        has_since(&self.partial_losses, topic, round)
+    }
+
     /// Whether a record is in a transaction that may be torn.
     pub(crate) fn may_tear(&self, record: &Sent) -> bool {
+        let Sent { topic, round, .. } = record;
         record.transaction.is_some()
-            && (record.excuses.contains(&Excuse::Tear) || self.may_be_torn(&record.topic, record.round))
+            && (self.allows(Excuse::Tear, record)
+                || self.may_lose_unnamed(topic, *round)
+                || self.may_lose_any(TRANSACTIONS, *round))
     }
 
     /// Whether the excuse covers what was written in `round`.
     pub(crate) fn covers(&self, excuse: Excuse, subject: &str, round: u32) -> bool {
-        [subject, ALL]
-            .iter()
-            .any(|name| self.last.get(&(excuse, (*name).to_owned())).is_some_and(|last| *last >= round))
+        self.times(excuse, subject).any(|(given, _)| given >= round)
+    }
+
+    /// Returns the rounds in which the excuse was given, each with the first time.
+    pub(crate) fn times(&self, excuse: Excuse, subject: &str) -> impl Iterator<Item = (u32, Duration)> {
+        let given = [subject, ALL].map(|name| self.given.get(&(excuse, name.to_owned())));
+        given.into_iter().flatten().flatten().map(|(round, time)| (*round, *time))
     }
 
     /// Whether the excuse was given in this round.
@@ -210,4 +256,9 @@ impl Excuses {
     pub(crate) fn floor(&self, topic: &str, partition: i32) -> i64 {
         self.floors.get(&(topic.to_owned(), partition)).copied().unwrap_or(0)
     }
+}
+
+/// Whether `losses` have one of a topic in `round` or later.
+fn has_since(losses: &SortedMap<String, u32>, topic: &str, round: u32) -> bool {
+    [topic, ALL].iter().any(|name| losses.get(*name).is_some_and(|last| *last >= round))
 }

@@ -24,6 +24,8 @@ pub(crate) type Shared = Arc<Mutex<Ledger>>;
 pub(crate) struct Ledger {
     /// The number of checks that have passed.
     pub(crate) round: u32,
+    /// Whether most keys are written only once. Otherwise each is written a few times.
+    pub(crate) has_unique_keys: bool,
     pub(crate) records: Vec<Sent>,
     pub(crate) scheduled: Vec<Scheduled>,
     pub(crate) transactions: Vec<Ending>,

@@ -131,9 +131,17 @@ pub(crate) struct Round {
     /// Whether a broker or a disk was given up, so that a partition may need an unclean election.
     pub(crate) gives_up_replicas: bool,
     /// The topics whose tiering may have been switched off.
-    pub(crate) untiered: SortedSet<String>,
+    pub(crate) untiered: SortedMap<String, Untiering>,
     /// From when a topic may not have been a schedule.
     pub(crate) unscheduled_ms: SortedMap<String, i64>,
+}
+
+/// Which records of a topic may have been only in the bucket when its tiering was switched off.
+pub(crate) struct Untiering {
+    /// Those that were sent later have stayed on the disks.
+    pub(crate) until_ms: i64,
+    /// Whether it is unknown where the replicas' local records began.
+    pub(crate) is_unread: bool,
 }
 
 /// A violation that stays one, whatever a second look would find.

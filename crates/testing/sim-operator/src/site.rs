@@ -99,6 +99,14 @@ pub trait Site {
         0
     }
 
+    /// Moves a node's clock, by an amount that [`Site::clock_error_ms`] does not count.
+    ///
+    /// # Errors
+    /// The site cannot do that.
+    fn move_clock(&mut self, _node: NodeId, _by_ms: i64) -> anyhow::Result<()> {
+        anyhow::bail!("only the simulation has clocks of its own")
+    }
+
     /// Ends all faults. Nodes that the operator has stopped stay stopped.
     fn heal(&mut self);
 

@@ -122,7 +122,10 @@ impl<T> Transactions<T> {
     /// Returns whether there may be more than it has aborted.
     pub(super) fn abort_timed_out(&mut self, at: &EventContext<'_>) -> bool {
         let is_late = |id: &Name, transaction: &Transaction| {
-            let open_ms = || self.began.get(id).map_or(0, |began| at.clock.0.saturating_sub(began.0));
+            let open_ms = || match self.began.get(id) {
+                _ if chronik_types::planted!(DateByEarlierClock) => at.date.0 - transaction.started.0,
+                began => began.map_or(0, |began| at.clock.0.saturating_sub(began.0)),
+            };
             transaction.status == Status::Ongoing && open_ms() > i64::from(transaction.timeout_ms)
         };
         let late =

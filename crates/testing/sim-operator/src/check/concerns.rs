@@ -3,7 +3,7 @@
 use chronik_config::TableMode;
 use chronik_types::{NodeId, SortedMap, SortedSet, TopicId};
 
-use crate::excuses::{ALL, Excuse, Excuses, TABLES};
+use crate::excuses::{ALL, Excuse, Excuses, METADATA_LAG_MS, TABLES};
 use crate::ledger::{Job, Ledger, Sent};
 use crate::operator::Operator;
 use crate::settings::Level;
@@ -11,8 +11,6 @@ use crate::settings::Level;
 /// The excuses by which a record may leave its topic.
 pub(super) const REMOVALS: [Excuse; 6] =
     [Excuse::Expire, Excuse::Trim, Excuse::Compact, Excuse::Lose, Excuse::Delete, Excuse::Tear];
-/// How long a broker may take to learn that a replica is out of sync, in a cluster without faults.
-const METADATA_LAG_MS: i64 = 1000;
 
 /// Whether a later record may have the key of `sent`.
 pub(super) fn may_be_replaced(ledger: &Ledger, excuses: &Excuses, sent: &Sent) -> bool {
@@ -87,9 +85,14 @@ impl Operator {
             );
             kinds.extend([
                 (Excuse::Lose, excuses.covers(Excuse::Lose, TABLES, 0)),
-                (Excuse::Outrun, allows(Excuse::Outrun) && allows(Excuse::Compact)),
+                (
+                    Excuse::Outrun,
+                    allows(Excuse::Outrun)
+                        && allows(Excuse::Compact)
+                        && (sent.value.is_none() || may_be_replaced(ledger, excuses, sent)),
+                ),
                 (Excuse::Outdate, allows(Excuse::Outdate)),
-                (Excuse::Drop, excuses.covers(Excuse::Drop, &table, 0)),
+                (Excuse::Drop, excuses.covers(Excuse::Drop, &table, sent.round)),
                 (Excuse::Erase, excuses.covers(Excuse::Erase, &row, 0)),
             ]);
         }
@@ -116,10 +119,34 @@ impl Operator {
                     && it.place.topic_id == sent.topic_id
                     && is_here(it.place.partition, it.place.offset)
             });
+        let of_key = || {
+            queue
+                .iter()
+                .flat_map(|it| &it.deliveries)
+                .filter(|it| it.place.partition == sent.partition && it.key.as_bytes() == sent.key)
+        };
+        // What was delivered before the word is judged by that delivery, and by its dead letter.
+        let mut moves =
+            self.excuses.times(Excuse::Move, &job.group).filter(|(round, _)| *round >= sent.round);
+        let is_moved = moves.any(|(_, at)| {
+            is_rejected
+                || !of_key().any(|it| it.received <= at && is_here(it.place.partition, it.place.offset))
+        });
+        let shares_key = || {
+            let is_alike = |it: &&Sent| it.key == sent.key && it.partition == sent.partition;
+            ledger.records.iter().filter(is_alike).count() > 1
+        };
+        // After a restart, a record may only come before its pause has passed, or after a later one of its key.
+        let is_parted =
+            self.restarts(job).any(|(round, at)| round >= sent.round && of_key().any(|it| it.received <= at));
         [
-            (Excuse::Move, covers(Excuse::Move)),
+            (Excuse::Move, is_moved),
             (Excuse::Revive, self.excuses.allows(Excuse::Revive, sent)),
-            (Excuse::Rewind, (is_ordered || is_paused) && self.may_start_over(job, sent.round)),
+            (
+                Excuse::Rewind,
+                is_parted && (is_paused || is_ordered && shares_key())
+                    || (is_ordered || is_paused) && self.may_lose_state(job, sent.round),
+            ),
             (Excuse::Discard, is_rejected && covers(Excuse::Discard)),
             (Excuse::Reorder, is_ordered && covers(Excuse::Reorder)),
             (Excuse::Hurry, is_paused && covers(Excuse::Hurry)),

@@ -20,17 +20,16 @@ impl Operator {
         }
         let ledger = &mut *self.ledger.lock();
         let is_judged = |it: &&Delivery| {
-            !it.key.is_empty()
-                && !self.excuses.covers(Excuse::Reorder, &job.group, it.round)
-                && !self.may_start_over(job, it.round)
+            !it.key.is_empty() && !self.excuses.covers(Excuse::Reorder, &job.group, it.round)
         };
-        let mut earlier: SortedMap<_, Vec<&Delivery>> = SortedMap::new();
+        let mut earlier: SortedMap<_, Vec<(usize, &Delivery)>> = SortedMap::new();
         let mut has_order = false;
         for next in ledger.queues[&job.group].deliveries.iter().filter(is_judged) {
+            let Some(restarts) = self.restarts_before(job, next) else { continue };
             let earlier = earlier.entry((next.place.topic_id, next.place.partition, &next.key)).or_default();
             // A response may be under way for longer than its locks last.
             let is_valid = next.held_until >= next.received;
-            if let Some(before) = earlier.last().filter(|_| is_valid) {
+            if is_valid && let Some((_, before)) = earlier.last() {
                 let was_kept = if before.leader == next.leader {
                     // A leader also ends a lock when it loses the member's connection.
                     before.acknowledged.is_some()
@@ -52,12 +51,13 @@ impl Operator {
                     "two locks: {job} holds {before:?} and {next:?}"
                 );
             }
-            let mut later = earlier.iter().filter(|before| before.place.offset > next.place.offset);
+            let since_restart = earlier.iter().filter(|(its, _)| *its == restarts).map(|(_, before)| before);
+            let mut later = since_restart.filter(|before| before.place.offset > next.place.offset);
             if let Some(before) = later.find(|before| is_valid || before.received <= next.asked) {
                 bail!("out of order: {job} got {before:?}, then {next:?}");
             }
             has_order |= next.round == ledger.round && !earlier.is_empty();
-            earlier.push(next);
+            earlier.push((restarts, next));
         }
         if has_order {
             ledger.meet(&job.topic, Feature::KeyOrder);

@@ -21,6 +21,7 @@ mod table_rows;
 mod tables;
 mod undelete;
 mod undo;
+mod wrong_clock;
 
 use std::time::Duration;
 
@@ -159,9 +160,7 @@ impl Operator {
         for topic in self.topics.iter().map(|topic| &*topic.name).chain(deleted) {
             let only_compacts =
                 settings.constant(&Level::Topic(topic.to_owned()), "cleanup.policy", "") == Some("compact");
-            let limits =
-                [(!only_compacts).then_some(""), self.round.untiered.contains(topic).then_some("local.")];
-            for prefix in limits.into_iter().flatten() {
+            let least_age_ms = |prefix| {
                 let least = |unit| {
                     settings.least(
                         topic,
@@ -169,9 +168,19 @@ impl Operator {
                     )
                 };
                 let by_size = least("bytes").filter(|bytes| *bytes < BYTES_MAX).map(|_| 0);
-                if let Some(age_ms) = by_size.or(least("ms").filter(|ms| *ms < TIME_MAX_MS)) {
-                    excuses.give_at_age(Excuse::Expire, topic, age_ms, "retention.*");
-                }
+                by_size.or(least("ms").filter(|ms| *ms < TIME_MAX_MS))
+            };
+            if !only_compacts && let Some(age_ms) = least_age_ms("") {
+                excuses.give_at_age(Excuse::Expire, topic, age_ms, "retention.*");
+            }
+            if let Some(untiering) = self.round.untiered.get(topic)
+                && let Some(age_ms) = if untiering.is_unread { Some(0) } else { least_age_ms("local.") }
+            {
+                excuses.expire_until(
+                    topic,
+                    untiering.until_ms.min(now_ms) - age_ms,
+                    "tiering is switched off",
+                );
             }
             let policies = ["cleanup.policy", "log.cleanup.policy"];
             if topic != SCHEMAS && settings.may(topic, policies, |value| value.contains("compact")) {

@@ -27,17 +27,17 @@ impl Operator {
             return Ok(());
         };
         let ledger = &mut *self.ledger.lock();
-        let mut earlier: SortedMap<Place, Vec<&Delivery>> = SortedMap::new();
+        let mut earlier: SortedMap<(usize, Place), Vec<&Delivery>> = SortedMap::new();
         let mut has_paused = false;
         for next in &ledger.queues[&job.group].deliveries {
-            let earlier = earlier.entry(next.place).or_default();
+            let Some(restarts) = self.restarts_before(job, next) else { continue };
+            let earlier = earlier.entry((restarts, next.place)).or_default();
             // A former leader may have counted an attempt that was never stored.
             let failed = earlier.iter().find(|it| {
                 it.count + 1 == next.count && (it.acknowledged.is_some() || it.leader == next.leader)
             });
             if let Some(failed) = failed
                 && !self.excuses.covers(Excuse::Hurry, &job.group, failed.round)
-                && !self.may_start_over(job, failed.round)
             {
                 let has_one_clock =
                     failed.leader == next.leader && !self.excuses.covers(Excuse::Jump, ALL, failed.round);

@@ -1,5 +1,7 @@
 //! A queue finishes every record within a bound, delivers each before that, and has a dead letter of each rejected one.
 
+use std::time::Duration;
+
 use anyhow::{Context, Result, ensure};
 use chronik_admin::group::share;
 use chronik_types::SortedSet;
@@ -7,7 +9,7 @@ use chronik_types::SortedSet;
 use super::records::Log;
 use crate::draw::DEAD_LETTERS;
 use crate::excuses::{Excuse, OFFSETS, SHARE_STATE};
-use crate::ledger::{Ending, Feature, Job, Sent};
+use crate::ledger::{Delivery, Ending, Feature, Job, Sent};
 use crate::operator::{BOUND, Final, Operator};
 use crate::settings::Level;
 
@@ -57,12 +59,30 @@ impl Operator {
         Ok(())
     }
 
-    /// Whether a queue's state may have been moved or lost since `round` began.
-    pub(super) fn may_start_over(&self, job: &Job, round: u32) -> bool {
-        self.excuses.covers(Excuse::Move, &job.group, round)
-            || self.excuses.covers(Excuse::Rewind, &job.group, round)
-            || self.excuses.covers(Excuse::Lose, &job.topic, round)
-            || [SHARE_STATE, OFFSETS].iter().any(|topic| self.excuses.may_have_lost(topic, round))
+    /// Whether a queue's state, or records that it has passed, may have been lost at some time since `round` began.
+    pub(super) fn may_lose_state(&self, job: &Job, round: u32) -> bool {
+        self.excuses.may_lose_unnamed(&job.topic, round)
+            || [SHARE_STATE, OFFSETS].iter().any(|topic| self.excuses.may_lose_any(topic, round))
+    }
+
+    /// Returns the rounds and the times at which a queue may have started over.
+    pub(super) fn restarts(&self, job: &Job) -> impl Iterator<Item = (u32, Duration)> {
+        let of_group = [Excuse::Move, Excuse::Rewind].map(|excuse| self.excuses.times(excuse, &job.group));
+        let losses = [&job.topic, SHARE_STATE, OFFSETS].map(|topic| self.excuses.times(Excuse::Lose, topic));
+        of_group.into_iter().chain(losses).flatten()
+    }
+
+    /// Returns how often a queue may have started over before a delivery. Only deliveries with the same number owe each
+    /// other an order or a pause. `None` if the queue may start over at any moment.
+    pub(super) fn restarts_before(&self, job: &Job, delivery: &Delivery) -> Option<usize> {
+        // A command without an answer may take effect until the end of its round.
+        let mut moves = self.excuses.times(Excuse::Move, &job.group);
+        if self.may_lose_state(job, delivery.round)
+            || moves.any(|(round, at)| round == delivery.round && at < delivery.received)
+        {
+            return None;
+        }
+        Some(self.restarts(job).filter(|(_, at)| *at < delivery.received).count())
     }
 
     /// Waits for [`BOUND`], and once more if the queue has advanced shortly before that ended. A slow worker holds up an

@@ -26,16 +26,16 @@ pub(crate) struct Log {
 }
 
 impl Operator {
-    pub(super) fn check_records(&mut self, reads_followers: bool) -> Result<()> {
+    pub(super) fn check_records(&mut self, is_last: bool) -> Result<()> {
         let topics: SortedSet<String> =
             self.ledger.lock().records.iter().map(|record| record.topic.clone()).collect();
         for topic in topics {
-            self.check_topic(&topic, reads_followers)?;
+            self.check_topic(&topic, is_last)?;
         }
         Ok(())
     }
 
-    fn check_topic(&mut self, topic: &str, reads_followers: bool) -> Result<()> {
+    fn check_topic(&mut self, topic: &str, is_last: bool) -> Result<()> {
         let owed: Vec<usize> = {
             let ledger = self.ledger.lock();
             let is_owed = |it: &Sent| {
@@ -50,7 +50,7 @@ impl Operator {
             if std::mem::replace(&mut has_failed, true) {
                 operator.remedy()?;
             }
-            operator.read_topic(topic, reads_followers)
+            operator.read_topic(topic, is_last)
         })?;
         self.settings_excuse();
         let ledger = &mut *self.ledger.lock();
@@ -71,6 +71,11 @@ impl Operator {
         let readers = ledger.jobs(|_| true).into_iter().filter(|job| job.topic == topic);
         let groups: Vec<String> = readers.map(|job| job.group).collect();
         for serial in owed {
+            if is_last {
+                self.coverage.at_end += 1;
+                self.coverage.unexcused_at_end +=
+                    u64::from(self.concerns(ledger, &ledger.records[serial], id).is_empty());
+            }
             if !std::mem::replace(&mut ledger.records[serial].is_counted, true) {
                 let sent = &ledger.records[serial];
                 self.coverage.far_from_excuses += u64::from(self.excuses.kinds_for(sent, &groups).is_empty());

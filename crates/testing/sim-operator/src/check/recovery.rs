@@ -4,18 +4,20 @@
 //! The cluster then owes what a disk or the bucket has. Until the operator confirms, no record, row or object may go,
 //! whatever the recovered settings say. What goes at once afterwards must have been listed by `--confirm`.
 
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use chronik_admin::Topic;
 use chronik_admin::text::joined;
+use chronik_admin::{Topic, group};
 use chronik_config::TableMode;
+use chronik_runtime::store::Object;
 use chronik_runtime::tasks::Tasks;
 use chronik_types::{NodeId, SortedMap, SortedSet, TopicId};
 
 use super::disaster::Uploaded;
 use super::tables::Tables;
-use crate::excuses::{ALL, CATALOG, Excuse, SCHEMAS, TABLES};
+use crate::excuses::{ALL, CATALOG, Excuse, OFFSETS, SCHEMAS, SHARE_STATE, TABLES, TRANSACTIONS};
 use crate::ledger::{Ending, Ledger, Sent};
 use crate::load::tables::Seen;
 use crate::operator::{BOUND, Backup, Operator};
@@ -38,6 +40,8 @@ struct Served {
 
 /// By topic and partition.
 type Holdings = SortedMap<(String, i32), Served>;
+/// The groups that have committed offsets, each with the topic and partition.
+type Positions = SortedSet<(String, (String, i32))>;
 
 impl Operator {
     /// Takes a snapshot of all disks at one instant.
@@ -65,8 +69,14 @@ impl Operator {
         self.check(false)?;
         let Some(backup) = self.backup.take() else { return Ok(()) };
         self.stop_clients(|_| true)?;
-        let held = if restores { Holdings::new() } else { self.holdings()? };
+        let (held, positions) = if restores {
+            (Holdings::new(), Positions::new())
+        } else {
+            (self.holdings()?, self.positions()?)
+        };
         let mut uploaded = self.within(BOUND, Operator::uploaded)?;
+        let has_disk = |id: &i32| !restores && Some(NodeId(*id)) != lost;
+        let mut unknown = self.unknown_to(&backup, &uploaded, has_disk)?;
         let is_tiered = |all: &Overrides, topic: &str| setting(all, topic, TIERING) == Some("true");
         uploaded.retain(|(topic, _), _| is_tiered(&backup.settings, topic));
         for topic in self.topics.clone() {
@@ -74,11 +84,20 @@ impl Operator {
                 && is_tiered(&self.settings.checked, &topic.name)
                 && !is_tiered(&backup.settings, &topic.name)
             {
-                self.excuse_remote_records(&topic.name);
+                let starts = self.local_starts(&topic.name);
+                let has_remote_records = starts.iter().flatten().any(|(partition, start)| {
+                    let served = held.get(&(topic.name.clone(), *partition));
+                    served.is_some_and(|it| {
+                        it.start < *start && it.records.range(it.start..*start).next().is_some()
+                    })
+                });
+                self.excuse_remote_records(&topic.name, starts, self.wire.env.now().0);
+                unknown.extend(has_remote_records.then_some(topic));
             }
         }
         self.settings_excuse();
         let tables = self.append_tables();
+        let starts = self.tiered_starts()?;
         for node in self.layout.nodes.keys().copied().collect::<Vec<_>>() {
             self.stop(node, false);
         }
@@ -93,9 +112,13 @@ impl Operator {
             self.lost_dirs.entry(node).or_default().extend(ids);
             self.excuse_only_copies(node, &uploaded);
         }
+        if let Some(minutes) = self.layout.file.get("offsets.retention.minutes") {
+            self.client.sleep(Duration::from_mins(minutes.parse()?));
+        }
         self.site.note("the quorum is recovered");
         self.site.recover_quorum(self.wire.env.now())?;
-        let objects = self.objects()?;
+        let all = self.objects()?;
+        let objects = all.iter().filter(|it| !is_spare(it, &all, &starts)).map(|it| it.key.clone()).collect();
         for node in self.stopped.clone() {
             self.act(&format!("node {node} start"))?;
         }
@@ -107,47 +130,125 @@ impl Operator {
         self.stop_former_mirrors()?;
         let served = self.check_unconfirmed(&objects)?;
         self.check_others_stay(&held, &served)?;
-        self.confirm(&served)?;
+        self.check_positions(&positions, "deleted unasked", "")?;
+        let listed = self.confirm(&served)?;
+        for topic in unknown {
+            // A stray log's folder has room for only the beginning of a long name.
+            let is_its = |name: &str| name == topic.name || name.len() > 200 && topic.name.starts_with(name);
+            let mut names = listed.lines().filter_map(|line| line.strip_prefix("- ")?.split_once(": "));
+            ensure!(
+                names.any(|(name, _)| is_its(name)),
+                "lost unlisted: {} has records that are not served, and `--confirm` has said {listed:?}",
+                topic.name
+            );
+        }
         self.check(false)?;
         self.coverage.restores += u64::from(restores);
         self.coverage.recoveries += u64::from(!restores);
         self.check_restored_tables(&tables)
     }
 
-    /// Excuses the topics and partitions that were created or deleted after the backup.
+    /// Returns the topics with partitions that the backup's metadata lacks, and of which a disk or the bucket has
+    /// records. Their excuse holds only if `--confirm` names them.
+    fn unknown_to(
+        &mut self,
+        backup: &Backup,
+        uploaded: &Uploaded,
+        has_disk: impl Fn(&i32) -> bool,
+    ) -> Result<Vec<Topic>> {
+        let mut unknown = Vec::new();
+        for topic in self.topics.clone() {
+            let known = with_id(&backup.topics, topic.id).map_or(0, |then| then.partitions.len());
+            // The catalog is made again from the bucket.
+            if known >= topic.partitions.len() || topic.name == CATALOG {
+                continue;
+            }
+            let is_held = self.read(&topic.name)?.1.iter().skip(known).any(|log| {
+                let replicas = topic.partition(log.partition).map_or(&[][..], |it| &it.replicas);
+                !log.records.is_empty() && replicas.iter().any(&has_disk)
+                    || uploaded
+                        .get(&(topic.name.clone(), log.partition))
+                        .is_some_and(|last| *last >= log.start)
+            });
+            if is_held {
+                unknown.push(topic);
+            }
+        }
+        Ok(unknown)
+    }
+
+    /// Excuses the records of the partitions that were created or deleted after the backup.
     fn excuse_later_metadata(&mut self, backup: &Backup) {
         const WORD: &str = "recover-quorum";
-        for topic in &self.topics {
+        let present = self.topics.clone();
+        for topic in &present {
             let mode = |all| setting(all, &topic.name, TableMode::KEY);
             if mode(&backup.settings) != mode(&self.settings.checked) {
                 self.excuses.give(Excuse::Outrun, &topic.name, WORD);
             }
-            let Some(then) = with_id(&backup.topics, topic.id) else {
-                self.excuses.give(Excuse::Delete, &topic.name, WORD);
-                if topic.name == SCHEMAS || topic.is_internal && topic.name != CATALOG {
-                    self.excuses.give(Excuse::Lose, &topic.name, WORD);
+            match with_id(&backup.topics, topic.id) {
+                Some(then) if then.partitions.len() < topic.partitions.len() => {
+                    self.lose_records(topic, WORD, |sent| then.partition(sent.partition).is_none());
                 }
-                continue;
-            };
-            if then.partitions.len() < topic.partitions.len() {
-                self.excuses.lose_unreplicated(&topic.name, WORD);
-                let is_added =
-                    |sent: &&mut Sent| sent.topic_id == topic.id && then.partition(sent.partition).is_none();
-                self.ledger.lock().records.iter_mut().filter(is_added).for_each(|sent| sent.holders.clear());
+                Some(_) => {}
+                None => self.excuse_later_topic(topic, backup, WORD),
             }
         }
-        let present = self.topics.clone();
         for topic in backup.topics.iter().filter(|topic| with_id(&present, topic.id).is_none()) {
-            self.excuses.give(Excuse::Lose, &topic.name, "a deleted topic is back");
+            self.lose_records(topic, "a deleted topic is back", |_| true);
             self.excuse_positions(&topic.name, WORD);
         }
+    }
+
+    /// Excuses what a topic that the backup lacks has held. What is written to its successor is owed.
+    fn excuse_later_topic(&mut self, topic: &Topic, backup: &Backup, word: &str) {
+        match &*topic.name {
+            SCHEMAS => self.forget_later_schemas(backup),
+            TABLES => self.forget_tables(),
+            OFFSETS | SHARE_STATE | TRANSACTIONS => self.lose_records(topic, word, |_| false),
+            name => self.excuses.give(Excuse::Delete, name, word),
+        }
+    }
+
+    /// Excuses some of the records that a topic has been sent so far. The transactions of their partitions may lose
+    /// their markers. The loss of the transactions' own topic concerns those that have not ended.
+    fn lose_records(&mut self, topic: &Topic, word: &str, is_lost: impl Fn(&Sent) -> bool) {
+        self.excuses.lose_named(&topic.name, word);
+        let Ledger { records, scheduled, transactions, .. } = &mut *self.ledger.lock();
+        let mut all: Vec<_> = records.iter_mut().chain(scheduled.iter_mut().map(|it| &mut it.sent)).collect();
+        let mut partitions = SortedSet::new();
+        for sent in all.iter_mut().filter(|sent| sent.topic_id == topic.id && is_lost(sent)) {
+            self.excuses.name(Excuse::Lose, sent, word);
+            partitions.insert(sent.partition);
+        }
+        for sent in all {
+            let Some(transaction) = sent.transaction else { continue };
+            if sent.topic_id == topic.id && partitions.contains(&sent.partition)
+                || topic.name == TRANSACTIONS && transactions[transaction] != Ending::Committed
+            {
+                self.excuses.name(Excuse::Tear, sent, word);
+            }
+        }
+    }
+
+    fn forget_later_schemas(&mut self, backup: &Backup) {
+        self.ledger.lock().schema_ids.clone_from(&backup.schema_ids);
+        self.schemas.clone_from(&backup.schemas);
+    }
+
+    /// Reads the tables anew, since their catalog goes back.
+    fn forget_tables(&mut self) {
+        std::mem::replace(&mut self.table_reader, Tasks::new(self.wire.env.clone())).cancel();
+        self.ledger.lock().tables = Seen::default();
     }
 
     /// Excuses the records that neither the backup nor the bucket has, and what has happened to the others since.
     fn excuse_later_records(&mut self, backup: &Backup, uploaded: &Uploaded) {
         const WORD: &str = "a backup is restored";
         let due_ms_max = self.wire.env.now().0 + self.site.clock_error_ms();
-        let Ledger { records, scheduled, queues, clients, schema_ids, tables, .. } = &mut *self.ledger.lock();
+        self.forget_later_schemas(backup);
+        self.forget_tables();
+        let Ledger { records, scheduled, queues, clients, .. } = &mut *self.ledger.lock();
         let is_late = |sent: &Sent| {
             sent.round + 1 >= backup.round
                 && sent.transaction.is_some_and(|at| backup.endings.get(at) != Some(&Ending::Committed))
@@ -180,11 +281,7 @@ impl Operator {
         if self.topics.iter().chain(&backup.topics).any(|topic| topic.name == TABLES) {
             self.excuses.give(Excuse::Restore, ALL, WORD);
         }
-        schema_ids.clone_from(&backup.schema_ids);
-        self.schemas.clone_from(&backup.schemas);
         self.lost_dirs.clone_from(&backup.lost_dirs);
-        std::mem::replace(&mut self.table_reader, Tasks::new(self.wire.env.clone())).cancel();
-        *tables = Seen::default();
     }
 
     /// Excuses the records that only one node has had, and not the bucket.
@@ -192,25 +289,20 @@ impl Operator {
         const WORD: &str = "the disk with the only copy is lost";
         for topic in self.topics.clone() {
             for partition in topic.partitions.iter().filter(|partition| partition.replicas == [node.0]) {
-                self.excuses.lose_unreplicated(&topic.name, WORD);
+                self.lose_records(&topic, WORD, |sent| {
+                    sent.partition == partition.index && !is_uploaded(uploaded, sent)
+                });
                 self.excuse_positions(&topic.name, WORD);
-                for sent in &mut self.ledger.lock().records {
-                    if (sent.topic_id, sent.partition) == (topic.id, partition.index)
-                        && !is_uploaded(uploaded, sent)
-                    {
-                        sent.holders.clear();
-                    }
-                }
             }
         }
     }
 
-    /// Lets the groups of a topic be beyond its end.
+    /// Lets the groups of a topic lose their commits, and its queues start over.
     fn excuse_positions(&mut self, topic: &str, word: &str) {
         for job in
             self.ledger.lock().jobs(|job| !job.group.is_empty()).iter().filter(|job| job.topic == topic)
         {
-            self.excuses.give(Excuse::Move, &job.group, word);
+            self.excuses.give(Excuse::Rewind, &job.group, word);
         }
     }
 
@@ -246,7 +338,8 @@ impl Operator {
         if let Some((topic, (partition, offset))) = self.gone_rows(&tables).pop() {
             bail!("deleted unasked: the row of {topic}-{partition}@{offset} is gone before the confirmation");
         }
-        if let Some(key) = objects.difference(&self.objects()?).next() {
+        if let Some(key) = objects.difference(&self.objects()?.into_iter().map(|it| it.key).collect()).next()
+        {
             bail!("deleted unasked: the bucket has lost {key} before the confirmation");
         }
         Ok(after)
@@ -267,9 +360,11 @@ impl Operator {
     }
 
     /// Confirms the recovery. Of what is `served`, only that may go which the command lists, or which expires later.
-    fn confirm(&mut self, served: &Holdings) -> Result<()> {
+    /// Returns the list.
+    fn confirm(&mut self, served: &Holdings) -> Result<String> {
         self.settings = Settings { checked: self.within(BOUND, Operator::overrides)?, ..Settings::default() };
         let tables = self.append_tables();
+        let positions = self.positions()?;
         let asked_ms = self.wire.env.now().0 - self.site.clock_error_ms();
         let listed = self.within(BOUND, |operator| {
             match operator.command(User::Admin, "cluster review-recovery --confirm").result {
@@ -281,6 +376,10 @@ impl Operator {
         self.insist("cluster review-recovery --confirm --yes")?;
         self.client.sleep(DELETING_TIME);
         let after = self.holdings()?;
+        self.check_positions(&positions, "deleted unlisted", &listed)?;
+        let now_ms = self.wire.env.now().0 + self.site.clock_error_ms();
+        let is_due_since =
+            |at_ms: i64, ms: i64| (asked_ms - SEGMENT_SPAN_MS..=now_ms).contains(&at_ms.saturating_add(ms));
         for ((topic, partition), gone) in gone(served, &after) {
             let start = after.get(&(topic.clone(), *partition)).map_or(0, |served| served.start);
             let retention_ms = self.settings.least(topic, ["retention.ms", "log.retention.ms"]);
@@ -289,7 +388,7 @@ impl Operator {
                 .range(..start)
                 .next_back()
                 .zip(retention_ms)
-                .is_some_and(|((_, at_ms), ms)| at_ms.saturating_add(ms) + SEGMENT_SPAN_MS > asked_ms);
+                .is_some_and(|((_, at_ms), ms)| is_due_since(*at_ms, ms));
             let is_excused = |offset: i64| {
                 offset < start && has_expired_since || lists(&listed, topic, *partition, offset)
             };
@@ -310,7 +409,7 @@ impl Operator {
                         return false;
                     };
                     let at_ms = served.records.range(offset..).next().map_or(asked_ms, |(_, at_ms)| *at_ms);
-                    at_ms.saturating_add(ms) + SEGMENT_SPAN_MS > asked_ms
+                    is_due_since(at_ms, ms)
                 });
             let is_listed =
                 |line: &str| line.starts_with(&format!("- {topic}: ")) && line.contains(" of the table");
@@ -319,7 +418,34 @@ impl Operator {
                 "deleted unlisted: rows of {topic} are gone, and `--confirm` has said {listed:?}"
             );
         }
+        Ok(listed)
+    }
+
+    /// Checks that each of the positions is still there, or is `listed`, or has gone with its topic.
+    fn check_positions(&mut self, before: &Positions, kind: &str, listed: &str) -> Result<()> {
+        for (group, (topic, partition)) in before.difference(&self.positions()?) {
+            let is_listed = |line: &str| {
+                line.starts_with(&format!("- {topic}: "))
+                    && (line.contains(&format!("the position of group {group}")) || line.contains(" more ("))
+            };
+            ensure!(
+                listed.lines().any(is_listed)
+                    || [topic, OFFSETS].iter().any(|it| self.excuses.may_have_lost(it, self.excuses.round)),
+                "{kind}: the position of {group} in {topic}-{partition} is gone"
+            );
+        }
         Ok(())
+    }
+
+    fn positions(&mut self) -> Result<Positions> {
+        self.within(BOUND, |operator| {
+            let mut positions = Positions::new();
+            for listed in group::list(&mut operator.client)?.iter().filter(|it| it.kind != "share") {
+                let committed = group::committed(&mut operator.client, &listed.group)?;
+                positions.extend(committed.keys().map(|place| (listed.group.clone(), place.clone())));
+            }
+            Ok(positions)
+        })
     }
 
     /// Returns the topic, partition and offset of each row that an append table has lost.
@@ -350,11 +476,41 @@ impl Operator {
         Ok(holdings)
     }
 
-    /// Returns the keys in the bucket.
-    fn objects(&mut self) -> Result<SortedSet<String>> {
-        let Some(store) = self.site.objects() else { return Ok(SortedSet::new()) };
-        Ok(self.client.block_on(store.list(""))?.into_iter().map(|object| object.key).collect())
+    fn objects(&mut self) -> Result<Vec<Object>> {
+        let Some(store) = self.site.objects() else { return Ok(Vec::new()) };
+        Ok(self.client.block_on(store.list(""))?)
     }
+
+    /// Returns the start of each tiered partition, with the end of its folder's name in the bucket.
+    fn tiered_starts(&mut self) -> Result<Vec<(String, i64)>> {
+        let mut starts = Vec::new();
+        for topic in self.topics.clone() {
+            if setting(&self.settings.checked, &topic.name, TIERING) == Some("true") {
+                let logs = self.read(&topic.name)?.1;
+                starts.extend(logs.iter().map(|log| (format!("-{}/{}", topic.id, log.partition), log.start)));
+            }
+        }
+        Ok(starts)
+    }
+}
+
+/// Whether an object is a segment whose deletion may have begun before the outage: its topic was deleted or no longer
+/// tiered, it begins below its partition's start, or a later upload has replaced it.
+fn is_spare(object: &Object, all: &[Object], starts: &[(String, i64)]) -> bool {
+    fn place(object: &Object) -> Option<(&str, i64)> {
+        let (folder, name) = object.key.rsplit_once('/')?;
+        folder.rsplit_once('/')?.1.parse::<i32>().ok()?;
+        Some((folder, name.split_once('-')?.0.parse().ok()?))
+    }
+    let Some((folder, base)) = place(object) else { return false };
+    // The files of one segment differ in their extension.
+    let replaces = |other: &Object| {
+        other.modified > object.modified
+            && Path::new(&other.key).file_stem() != Path::new(&object.key).file_stem()
+            && place(other).is_some_and(|(its_folder, its_base)| its_folder == folder && its_base <= base)
+    };
+    starts.iter().find(|(end, _)| folder.ends_with(end)).is_none_or(|(_, start)| base < *start)
+        || all.iter().any(replaces)
 }
 
 fn with_id(topics: &[Topic], id: TopicId) -> Option<&Topic> {

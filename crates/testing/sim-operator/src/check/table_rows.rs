@@ -6,6 +6,7 @@
 use anyhow::{Result, bail, ensure};
 use chronik_types::{SortedMap, SortedSet};
 
+use super::concerns::may_be_replaced;
 use super::records::Log;
 use crate::excuses::{Excuse, Excuses};
 use crate::ledger::{Ending, Ledger, Sent};
@@ -38,6 +39,7 @@ struct Due<'a> {
     round: u32,
     /// Zero if the ledger does not have it.
     sent_ms: i64,
+    sent: Option<&'a Sent>,
 }
 
 impl Due<'_> {
@@ -86,6 +88,7 @@ impl<'a> Judge<'a> {
                 value: sent.value.as_deref(),
                 round,
                 sent_ms,
+                sent: Some(sent),
             })
         });
         let mut firsts = SortedMap::new();
@@ -287,6 +290,7 @@ impl<'a> Judge<'a> {
                 value: record.value.as_deref(),
                 round: record.serial().map_or(0, |serial| self.ledger.records[serial].round),
                 sent_ms: record.serial().map_or(0, |serial| self.ledger.records[serial].sent_ms),
+                sent: record.serial().map(|serial| &self.ledger.records[serial]),
             })
         });
         let mut by_key = SortedMap::<_, Vec<&Row>>::new();
@@ -353,7 +357,11 @@ impl<'a> Judge<'a> {
             || view.warns_of_loss
                 && self.logs.iter().all(|log| log.partition != due.partition || due.offset < log.start)
             || is_before_first && self.may_be_deleted(due.partition, due.offset, due.round, due.sent_ms)
-            || covers(Excuse::Outrun) && covers(Excuse::Compact)
+            || covers(Excuse::Outrun)
+                && covers(Excuse::Compact)
+                && due
+                    .sent
+                    .is_none_or(|it| it.value.is_none() || may_be_replaced(self.ledger, self.excuses, it))
             || covers(Excuse::Outdate) && self.table.entry.mode == "append"
             || self.is_key_erased(due.key)
             || self.ever(Excuse::Skip) && view.bad_records > 0

@@ -147,7 +147,7 @@ impl Operator {
             };
             let is_off = may(TableMode::KEY, |mode| mode.is_none_or(|mode| mode == "off"));
             for (excuse, applies) in [
-                (Excuse::Outrun, is_off || self.round.untiered.contains(topic)),
+                (Excuse::Outrun, is_off || self.round.untiered.contains_key(topic)),
                 (Excuse::Outdate, may("chronik.table.retention.ms", |ms| ms.is_some_and(|ms| ms != "-1"))),
                 (Excuse::Skip, may("chronik.table.bad.records", |action| action == Some("skip"))),
             ] {
@@ -171,7 +171,9 @@ impl Operator {
             let is_excused = match table.state {
                 State::Listed => true,
                 State::Dropping | State::Dropped => {
-                    self.excuses.covers(Excuse::Drop, &topic.replace('.', "_"), 0)
+                    // A reader that starts anew also finds the drops of earlier rounds.
+                    let round = if table.views.is_empty() { 0 } else { self.excuses.round };
+                    self.excuses.covers(Excuse::Drop, &topic.replace('.', "_"), round)
                 }
                 State::Forgotten => self.excuses.covers(Excuse::Delete, TABLES, 0),
             };

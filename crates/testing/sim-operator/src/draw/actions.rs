@@ -76,7 +76,7 @@ const ACTIONS: &[(usize, &str)] = &[
         "chronik topic alter {topic} --set chronik.table={append|upsert|off} --set chronik.table.interval.ms=2000",
     ),
     (1, "chronik table rebuild {topic} --yes"),
-    (1, "chronik table erase {topic} --key k{0|1|2|3} --yes"),
+    (1, "chronik table erase {topic} --key k0.{1|4|5|6} --yes"),
     (1, "chronik table {verify|describe} {topic}; chronik table drop {topic} --yes"),
     (1, "as alice chronik topic create later --config chronik.schedule.target=secret"),
     (

@@ -180,7 +180,12 @@ impl Draw {
             self.move_applications(operator, true);
         }
         for (topic, off) in self.topics.iter().flat_map(|topic| OFF.map(|off| (topic, off))) {
-            let step = format!("chronik topic alter {topic} --set {}", off.replace(' ', " --set "));
+            // Without a recall, the end of tiering deletes most of a topic, and leaves little to check.
+            let step = if off == FEATURES[7] && self.focus == Focus::All && self.dice.chance(80) {
+                format!("chronik tier recall {topic} --disable")
+            } else {
+                format!("chronik topic alter {topic} --set {}", off.replace(' ', " --set "))
+            };
             self.due.extend(self.dice.chance(50).then_some(step));
         }
         self.due.pop_front()
@@ -218,6 +223,7 @@ impl Draw {
         topics.retain(|name| name != "a_b");
         self.topics = topics[..2].to_vec();
         let mut steps = vec![
+            "unique-keys".to_owned(),
             format!("chronik topic create {SECRET}"),
             format!("chronik produce {SECRET} --file $FILES/secret.txt"),
             format!("chronik topic create {DEAD_LETTERS} {DEAD_LETTER_SETTINGS}"),
@@ -235,6 +241,7 @@ impl Draw {
             steps.push(format!("chronik topic create {topic} {features}"));
             let user = if self.dice.chance(percent) { "as app " } else { "" };
             steps.push(format!("{user}load producer {topic}"));
+            steps.extend((at == 1).then(|| format!("expire {topic}")));
             steps.extend(self.dice.chance(percent).then(|| format!("load transactions {topic}")));
             let kind = if self.dice.chance(percent) {
                 "streams"
@@ -253,7 +260,7 @@ impl Draw {
         steps.extend(
             self.dice.chance(30).then(|| "chronik quota set producer_byte_rate=300 --user app".to_owned()),
         );
-        steps.push("wait 4000".to_owned());
+        steps.push("wait 2800".to_owned());
         self.due.extend(steps);
         if has_standby(self.seed) && operator.site.has_room() {
             self.set_up_mirrors();

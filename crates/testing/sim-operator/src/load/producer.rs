@@ -304,15 +304,33 @@ pub(super) fn enter_records(
     let serials = ledger.records.len()..ledger.records.len() + count;
     for serial in serials.clone() {
         *made += 1;
-        // Each key is written a few times, and then never again.
-        let key = format!("k{}", *made / 12 + *made % 3).into_bytes();
+        let (key, tombstone_percent) = if ledger.has_unique_keys {
+            mostly_unique_key(client.index, *made)
+        } else {
+            // Each key is written a few times, and then never again.
+            (format!("k{}", *made / 12 + *made % 3), 15)
+        };
         let padding = if is_large && serial == serials.start { LARGE_BYTES } else { 40 };
         let text = format!("record {serial} of {:.40}.{}", client.job.topic, "x".repeat(padding));
-        let value = (!client.dice.chance(15)).then(|| frame(schema_id, &text));
+        let value = (!client.dice.chance(tombstone_percent)).then(|| frame(schema_id, &text));
         let sent_ms = client.wire.env.now().0;
-        ledger.records.push(Sent { sent_ms, ..to.sent(&client.job.topic, key, value, ledger.round) });
+        ledger
+            .records
+            .push(Sent { sent_ms, ..to.sent(&client.job.topic, key.into_bytes(), value, ledger.round) });
     }
     serials
+}
+
+/// Returns the key of a client's record, and the chance that it is a tombstone. Of 40 records, two overwrite the one
+/// before them, and one overwrites a record that is some segments older.
+fn mostly_unique_key(client: usize, number: usize) -> (String, usize) {
+    let (first, tombstone_percent) = match number % 40 {
+        2 => (number - 1, 0),
+        3 => (number - 2, 40),
+        30 => (number - 25, 40),
+        _ => (number, 0),
+    };
+    (format!("k{client}.{first}"), tombstone_percent)
 }
 
 /// Returns `text` as an Avro record with one string behind a schema id, or as it is without one.

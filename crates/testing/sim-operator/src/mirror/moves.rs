@@ -286,7 +286,9 @@ impl Operator {
         self.within(BOUND, |home| {
             let is_done = home.ledger.lock().clients.iter().all(|client| client.is_idle || !client.is_paused);
             is_done.then_some(()).context("not served: a client does not stop")
-        })
+        })?;
+        self.excuses.now = self.now();
+        Ok(())
     }
 
     pub(crate) fn resume_clients(&self) {

@@ -303,6 +303,11 @@ impl Site for SimSite {
         skews_ms.last().zip(skews_ms.first()).map_or(0, |(most, least)| most - least)
     }
 
+    fn move_clock(&mut self, id: NodeId, by_ms: i64) -> Result<()> {
+        self.tools.cluster().nodes[&id].machine.skew_ms.fetch_add(by_ms, Ordering::Relaxed);
+        Ok(())
+    }
+
     fn heal(&mut self) {
         self.store.set_condition(Condition::Good, Duration::ZERO);
         or_unwind(self.tools.cluster().heal());
