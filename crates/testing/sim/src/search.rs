@@ -89,7 +89,7 @@ pub const SEARCHES: &[(PlantedFault, Scenario, &str)] = &[
     (PlantedFault::DeleteBeforeUploaded, scenarios::tiered::run, "covered"),
     (PlantedFault::NameReserveLikePartitions, scenarios::operator::run, "a node ends"),
     (PlantedFault::WaitForUnscheduledSync, script!("syncs-become-strict"), "not served"),
-    (PlantedFault::RetryOversizedDeadLetter, scenarios::operator::run, "queue stands"),
+    (PlantedFault::RetryOversizedDeadLetter, script!("dead-letter-is-too-large"), "queue stands"),
     (PlantedFault::RestoreWithoutSchemas, script!("schemas-are-restored"), "schemas"),
     (PlantedFault::UntierFromOwnFiles, script!("new-leader-is-untiered"), "lost"),
     (PlantedFault::ExposeCatalog, script!("catalog-is-deleted"), "unreadable"),
