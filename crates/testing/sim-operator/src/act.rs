@@ -400,7 +400,10 @@ impl Operator {
         let level = Level::Topic(topic.to_owned());
         let before = self.settings.checked.get(&level).and_then(|all| all.get("retention.ms"));
         let back = before.map_or("--unset retention.ms".to_owned(), |ms| format!("--set retention.ms={ms}"));
-        if self.settings.constant(&level, "cleanup.policy", "") != Some("compact") {
+        // A longer local retention rules it out.
+        if self.settings.constant(&level, "cleanup.policy", "") != Some("compact")
+            && self.settings.constant(&level, "local.retention.ms", "") == Some("")
+        {
             self.insist(&format!("topic alter {topic} --set retention.ms=1"))?;
             self.client.sleep(RETENTION_TIME);
             self.insist(&format!("topic alter {topic} {back}"))?;

@@ -133,6 +133,12 @@ impl Operator {
         self.check_positions(&positions, "deleted unasked", "")?;
         let listed = self.confirm(&served)?;
         for topic in unknown {
+            // A mirror that is back copies it again.
+            if with_id(&self.topics, topic.id).is_some_and(|it| it.partitions.len() == topic.partitions.len())
+                && gone(&held, &served).all(|((name, _), _)| *name != topic.name)
+            {
+                continue;
+            }
             // A stray log's folder has room for only the beginning of a long name.
             let is_its = |name: &str| name == topic.name || name.len() > 200 && topic.name.starts_with(name);
             let mut names = listed.lines().filter_map(|line| line.strip_prefix("- ")?.split_once(": "));
