@@ -516,14 +516,13 @@ impl LogDir {
     /// # Errors
     /// A folder cannot be read.
     pub fn stray_logs(&self) -> Result<Vec<(TopicPartition, Option<TopicId>)>, LogError> {
-        let disk = self.files.disk();
         let mut strays = Vec::new();
-        for entry in disk.names(&self.path).context("list", &self.path)? {
+        for entry in self.files.disk().names(&self.path).context("list", &self.path)? {
             let Some(DirName { topic_partition, kind: DirKind::Stray }) = DirName::parse(&entry.name) else {
                 continue;
             };
             let folder = self.path.join(&entry.name);
-            let files = disk.list(&folder).context("list", &folder)?;
+            let files = self.files.disk().list(&folder).context("list", &folder)?;
             if files
                 .iter()
                 .any(|file| file.len > 0 && Path::new(&file.name).extension() == Some("log".as_ref()))
