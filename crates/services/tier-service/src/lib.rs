@@ -8,7 +8,7 @@
 //! - [`cleanup`] deletes objects, also those of topics that are gone.
 //! - [`save`] keeps in the bucket what a restore needs besides the segments.
 //! - [`recovery`] compares the logs and the catalog with the bucket, after a recovery of the quorum. [`review`] says
-//!   what that leaves unserved, and [`rollback`] stops a single broker that needs one.
+//!   what that leaves unserved.
 //! - [`switch_off`] checks that a topic loses no records when its tiering is switched off.
 //!
 //! A broker without an object store has none of this.
@@ -22,7 +22,6 @@ mod recovery;
 mod restored;
 mod review;
 mod rewrite;
-mod rollback;
 mod save;
 mod schedule;
 mod status;
@@ -40,7 +39,6 @@ use chronik_broker_core::cluster::Cluster;
 use chronik_broker_core::coordinators::Coordinators;
 use chronik_broker_core::coordinators::topics::CoordinatorTopic;
 use chronik_broker_core::limits::rate::Rate;
-use chronik_broker_core::produce::ProduceHook;
 use chronik_broker_core::replicas::Replicas;
 use chronik_broker_core::supervisor::{Kind, Monitor, Plan, Problem};
 use chronik_broker_core::{ImageChange, Service};
@@ -76,7 +74,6 @@ pub struct Tiering {
     catalogs: Mutex<catalogs::Shared>,
     jobs: Mutex<schedule::Jobs>,
     store: Mutex<store::Health>,
-    rollback: Arc<rollback::Check>,
     /// The rate of uploaded bytes, for the copy quota.
     copied: Rate,
     /// The number of running compaction passes.
@@ -149,10 +146,6 @@ impl Service for Tiering {
         Box::pin(review::pending_deletions(self))
     }
 
-    fn produce_hook(self: Arc<Self>) -> Option<Arc<dyn ProduceHook>> {
-        Some(self)
-    }
-
     fn calls(self: Arc<Self>, handlers: &mut Handlers) {
         self.cluster.supervisor.add_calls(CATALOG, handlers, |handlers| calls::add_handlers(&self, handlers));
     }
@@ -176,7 +169,6 @@ impl Tiering {
             catalogs: Mutex::default(),
             jobs: Mutex::default(),
             store: Mutex::default(),
-            rollback: Arc::default(),
             copied: Rate::default(),
             compactions: AtomicU32::new(0),
             warnings: LineLimit::default(),

@@ -75,7 +75,7 @@ impl Tiering {
 
     /// Returns what this cluster has saved, also under an earlier catalog, and the topics that other clusters tier under
     /// the same prefix. A mirror's topic has its source's id.
-    pub(super) async fn load_saved(&self) -> Result<(Saved, SortedSet<TopicId>), Failure> {
+    async fn load_saved(&self) -> Result<(Saved, SortedSet<TopicId>), Failure> {
         let own = format!("{}.", self.cluster.cluster_id);
         let mut all = Saved::default();
         let mut shared = SortedSet::new();
@@ -192,7 +192,7 @@ impl Tiering {
 }
 
 /// Whether a segment would win an election against a log that ends at `local`.
-pub(super) fn is_ahead(segment: &RemoteSegment, local: LogEnd) -> bool {
+fn is_ahead(segment: &RemoteSegment, local: LogEnd) -> bool {
     match segment.epochs.last() {
         Some(&(epoch, _)) if epoch != LeaderEpoch::NONE && local.epoch != LeaderEpoch::NONE => {
             (epoch, segment.end) > (local.epoch, local.offset)

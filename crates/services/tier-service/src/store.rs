@@ -19,7 +19,6 @@ use chronik_types::SortedSet;
 use uuid::Uuid;
 
 use super::job::Job;
-use super::rollback::LogEnds;
 use super::{Failure, Tiering, is_chronik};
 
 /// How many of the catalog's segments are looked for in a store without an identity.
@@ -44,14 +43,13 @@ pub(super) struct Health {
 /// Examines the store until it is usable, and again after each failure, or if the catalog names another identity.
 pub(super) async fn run(tiering: Arc<Tiering>, context: Context) -> Result<Infallible, Problem> {
     let proposal = StoreId(Uuid::from_u128(tiering.env().random()));
-    let ends = tiering.begin_rollback_check(&context.tasks).await;
     let mut failures = 0;
     loop {
         let mut pause = tiering.tick();
         let is_suspect = std::mem::take(&mut tiering.store.lock().is_suspect);
         let is_renamed = tiering.remote.named_store() != tiering.remote.confirmed_store();
         if is_suspect || is_renamed || !tiering.is_store_usable() {
-            match tiering.examine_store(proposal, is_suspect, &ends).await {
+            match tiering.examine_store(proposal, is_suspect).await {
                 Ok(()) => {
                     failures = 0;
                     tiering.resume();
@@ -147,23 +145,11 @@ impl Tiering {
     }
 
     /// Errors: `Stale` while the catalog is loading; otherwise why the store cannot be used.
-    async fn examine_store(
-        &self,
-        proposal: StoreId,
-        is_suspect: bool,
-        ends: &LogEnds,
-    ) -> Result<(), Failure> {
+    async fn examine_store(&self, proposal: StoreId, is_suspect: bool) -> Result<(), Failure> {
         let id = match self.remote.named_store() {
             Some(id) => id,
             None => self.name_store(proposal).await?,
         };
-        // A wrong store would pass the check, since it is empty.
-        if !self.rollback.is_passed() {
-            if !self.remote.bucket.has_identity(id).await? {
-                return Err(self.wrong_store(id));
-            }
-            self.check_rollback(ends).await?;
-        }
         self.find_identity(id).await?;
         if is_suspect || self.store_failure().is_some() {
             self.probe().await?;
@@ -172,15 +158,14 @@ impl Tiering {
     }
 
     async fn find_identity(&self, id: StoreId) -> Result<(), Failure> {
-        let is_found = self.remote.bucket.has_identity(id).await?;
-        self.remote.set_confirmed_store(is_found.then_some(id));
-        if is_found { Ok(()) } else { Err(self.wrong_store(id)) }
-    }
-
-    fn wrong_store(&self, id: StoreId) -> Failure {
         let bucket = &self.remote.bucket;
+        let is_found = bucket.has_identity(id).await?;
+        self.remote.set_confirmed_store(is_found.then_some(id));
+        if is_found {
+            return Ok(());
+        }
         bucket.counters().failures.inc();
-        Failure::WrongStore(format!("the object {}{}", bucket.prefix(), identity_object(id)))
+        Err(Failure::WrongStore(format!("the object {}{}", bucket.prefix(), identity_object(id))))
     }
 
     async fn probe(&self) -> Result<(), Failure> {

@@ -80,6 +80,12 @@ impl Site {
         String::from_utf8(chronik(&["tier", "cat", topic, "--url", &self.url()], "").stdout).unwrap()
     }
 
+    /// Whether the records of some segment in the bucket contain `text`.
+    fn has_object_with(&self, text: &str) -> bool {
+        let mut grep = Command::new("grep");
+        grep.args(["-rqs", "--include=*.log", text]).arg(&self.bucket).status().unwrap().success()
+    }
+
     /// Produces a record, and waits until the bucket has it.
     fn upload(&self, node: &Node, topic: &str, record: &str) {
         node.run(&["produce", topic], record);
@@ -178,28 +184,25 @@ fn a_recovery_deletes_only_what_is_asked_or_confirmed() {
 }
 
 #[test]
-fn a_node_on_its_backup_refuses_to_reuse_offsets_until_it_is_recovered() {
+fn a_node_on_its_backup_leaves_the_later_segments_in_the_bucket() {
     let site = Site::new();
     let node = site.start();
     run(&node, &format!("topic create tiered {TIERED}"));
-    node.run(&["produce", "tiered"], "first\n");
+    site.upload(&node, "tiered", "first\n");
+    says(&node, "consume tiered", "first");
     let node = site.back_up(node);
     site.upload(&node, "tiered", "second\n");
     site.restore(node);
 
     let node = site.start();
-    says(&node, "doctor", "recover-quorum");
-    let refused = said(&node, "produce tiered", "other\n");
-    assert!(refused.contains("the bucket has later records of tiered-0"), "{refused}");
-    node.run(&["produce", "plain"], "taken\n");
-    node.stop();
-
-    let node = site.recover();
-    run(&node, "cluster review-recovery --confirm --yes");
-    node.stop();
-    let node = site.start();
-    site.upload(&node, "tiered", "third\n");
-    assert_eq!(run(&node, "consume tiered"), "first\nsecond\nthird\n");
+    assert_eq!(site.uploaded("tiered"), "first\nsecond\n");
+    node.run(&["produce", "tiered"], "other\n");
+    wait_until("the same offset is uploaded again", || site.has_object_with("other"));
+    run(&node, "topic trim tiered --before end --execute");
+    wait_until("the node has deleted its own segment", || !site.has_object_with("other"));
+    assert!(site.uploaded("tiered").contains("second\n"));
+    let verified = chronik(&["tier", "verify", "--deep", "--url", &site.url()], "");
+    assert!(verified.status.success(), "{verified:?}");
 }
 
 #[test]
