@@ -139,8 +139,19 @@ impl<T> GroupShard<T> {
             let topic = view.topic_by_id(value.topic_id)?.name;
             let own = self.state().offsets(&key.group).and_then(|all| all.get(&topic, key.partition));
             let is_missing = own.is_none_or(|own| ![value.topic_id, TopicId::ZERO].contains(&own.topic_id));
-            let back = Change::Offset(OffsetKey { topic, ..key.clone() }, Some(value.clone()));
-            Some(is_missing.then_some(back).into_iter().chain([Change::Offset(key.clone(), None)]))
+            let mut changes = Vec::new();
+            if is_missing {
+                // A later topic had the name, and another recovery may bring that one back.
+                changes.extend(own.map(|own| {
+                    Change::Offset(
+                        OffsetKey { topic: kept_name(own.topic_id), ..key.clone() },
+                        Some(own.clone()),
+                    )
+                }));
+                changes.push(Change::Offset(OffsetKey { topic, ..key.clone() }, Some(value.clone())));
+            }
+            changes.push(Change::Offset(key.clone(), None));
+            Some(changes)
         });
         let changes = returned.flatten().collect();
         self.write_many(changes);

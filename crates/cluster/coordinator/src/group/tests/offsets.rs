@@ -134,6 +134,27 @@ fn offsets_that_were_set_aside_return_with_their_topic() {
 }
 
 #[test]
+fn a_returning_offset_sets_aside_that_of_a_later_topic() {
+    let mut world = World::new(GroupConfig::default());
+    let earlier = world.cluster.create("a", 1);
+    let later = TopicId(Uuid::from_u128(1));
+    world.cluster.kept = Some(earlier);
+    world.ask(GroupRequest::OffsetCommit(commit("g", -1, "", 3)));
+    world.with(|shard, at| shard.topics_deleted(at.view, &[(earlier, "a".into())]));
+    world.settle();
+    let mut request = commit("g", -1, "", 40);
+    request.body.topics[0].topic_id = later;
+    world.ask(GroupRequest::OffsetCommit(request));
+    for (current, aside) in [(earlier, (later, 40)), (later, (earlier, 3))] {
+        world.cluster.topics.get_mut("a").unwrap().0 = current;
+        world.fail_over();
+        world.settle();
+        let kept = world.shard.state().kept.values().map(|value| (value.topic_id, value.offset.0));
+        assert_eq!(kept.collect::<Vec<_>>(), [aside]);
+    }
+}
+
+#[test]
 fn offsets_are_set_aside_by_a_coordinator_that_has_missed_the_deletion() {
     let mut world = World::new(GroupConfig::default());
     let id = TopicId(Uuid::from_u128(1));
