@@ -10,9 +10,9 @@ use chronik_calls::deletion::Pending;
 use chronik_metadata::cluster::{ClusterState, ConfigResource};
 use chronik_runtime::wait::unless;
 use chronik_tier::bucket::Listed;
-use chronik_tier::{PartitionId, RemoteSegment, planner};
+use chronik_tier::{PartitionId, RemoteSegment, Segments};
 use chronik_types::permit::{Deletion, Extent, Reason};
-use chronik_types::{Offset, SortedSet};
+use chronik_types::{NodeId, Offset, SortedSet};
 
 use super::recovery::id_of;
 use super::{Tiering, deletion, is_tiered};
@@ -41,9 +41,11 @@ pub(super) async fn pending_deletions(tiering: Arc<Tiering>) -> Pending {
 }
 
 impl Tiering {
-    /// Adds what [`super::expire`] would delete of this broker's partitions. Blocks.
+    /// Adds what [`super::expire`] would delete of this broker's partitions, and the segments that their logs do not use.
+    /// Blocks.
     fn add_expiring(&self, pending: &mut Pending) {
         let now = self.cluster.clocks.date(self.env());
+        let image = self.cluster.image();
         let mut unloaded = SortedSet::new();
         for partition in self.replicas.partitions.all() {
             let topic = &partition.settings().topic;
@@ -54,14 +56,20 @@ impl Tiering {
             let plan = |log: &mut chronik_log::Log, _| {
                 let bound = if topic.schedule.is_some() { log.retained_from() } else { log.end_offset() };
                 let expiries = self.plan_expiry(&id, topic, log, (bound, now))?;
-                let obsolete = |all: &_| planner::obsolete(all, &expiries.lineage, usize::MAX);
-                Some((self.remote.with(id.topic_id, id.index, obsolete)?, expiries))
+                let unused = |all: &Segments| {
+                    span(Reason::Unserved, all.finished().filter(|one| !expiries.lineage.is_valid(one)))
+                };
+                Some((self.remote.with(id.topic_id, id.index, unused)?, expiries))
             };
-            let Some((obsolete, expiries)) = partition.with_log(plan).flatten() else {
+            let Some((unused, expiries)) = partition.with_log(plan).flatten() else {
                 unloaded.insert(id.topic.clone());
                 continue;
             };
-            pending.add(span(Reason::Unserved, obsolete.iter()));
+            // A follower's log may just be behind.
+            let state = image.state.topic(id.topic_id).and_then(|topic| topic.partition(id.index));
+            if state.is_none_or(|it| [NodeId::NONE, self.cluster.node_id()].contains(&it.leader)) {
+                pending.add(unused);
+            }
             let [(_, deleted), by_size, by_time] = expiries.starts;
             let raised = [by_size, by_time].into_iter().filter(|(_, to)| *to > deleted);
             pending.add(raised.map(|(reason, to)| partition.deletion(reason, expiries.lineage.start..to)));
