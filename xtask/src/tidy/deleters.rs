@@ -62,6 +62,13 @@ const RULES: &[(&[&str], &[&str])] = &[
         &["cluster/coordinator/src/{group/commands/offset_delete,group/state/,share_state/state}"],
     ),
     (&["Trust::FULL", "Trust::only("], &["base/config/src/trust"]),
+    (
+        &["Permit::decide("],
+        &[
+            "base/runtime/src/deletions",
+            "cluster/{coordinator/src/ledger,metadata/src/cluster/commands/kept_topics}",
+        ],
+    ),
     (&["for_own_log("], &["cluster/quorum/src/"]),
 ];
 

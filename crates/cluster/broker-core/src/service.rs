@@ -32,7 +32,8 @@ pub trait Service: Send + Sync {
     /// Adds a handler for each of its rows in the table of calls.
     fn calls(self: Arc<Self>, _handlers: &mut Handlers) {}
 
-    /// Returns the users' data that it would delete if it had the permits, for the review of a recovery.
+    /// Returns what the review of a recovery needs besides the refused permits: which of its deleters have not asked yet,
+    /// and what those that run rarely would delete.
     fn pending_deletions(self: Arc<Self>) -> BoxFuture<'static, Pending> {
         Box::pin(ready(Pending::default()))
     }

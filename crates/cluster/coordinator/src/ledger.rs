@@ -91,8 +91,8 @@ pub struct Ledger<S: State, T, R> {
     appends: Vec<Append>,
     /// Whether a decision was refused for its size, since the engine last asked.
     was_too_large: Cell<bool>,
-    /// The permits that decisions have used since the engine last asked.
-    permits: RefCell<Vec<Permit>>,
+    /// The deletions that decisions have asked for, permitted or not, until the engine takes note of them.
+    asked: RefCell<Vec<(Trust, Deletion)>>,
 }
 
 impl<S: State, T, R> Ledger<S, T, R> {
@@ -108,7 +108,7 @@ impl<S: State, T, R> Ledger<S, T, R> {
             unwritten: VecDeque::new(),
             appends: Vec::new(),
             was_too_large: Cell::new(false),
-            permits: RefCell::default(),
+            asked: RefCell::default(),
         }
     }
 
@@ -129,14 +129,13 @@ impl<S: State, T, R> Ledger<S, T, R> {
         deletion: Deletion,
         tombstones: impl Iterator<Item = S::Change>,
     ) -> Vec<S::Change> {
-        let Some(permit) = Permit::decide(trust, deletion) else { return Vec::new() };
-        self.permits.borrow_mut().push(permit);
-        tombstones.collect()
+        self.asked.borrow_mut().push((trust, deletion.clone()));
+        if Permit::decide(trust, deletion).is_some() { tombstones.collect() } else { Vec::new() }
     }
 
-    /// Returns the permits that were used since the last call.
-    pub(crate) fn take_permits(&self) -> Vec<Permit> {
-        self.permits.take()
+    /// Returns the deletions that were asked for since the last call.
+    pub(crate) fn take_asked(&self) -> Vec<(Trust, Deletion)> {
+        self.asked.take()
     }
 
     /// Returns the speculative machine, which includes uncommitted changes.

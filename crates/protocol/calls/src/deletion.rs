@@ -55,6 +55,12 @@ impl From<Deletion> for Entry {
 }
 
 impl Pending {
+    /// Adds the answer of another part.
+    pub fn append(&mut self, other: Pending) {
+        self.deletions.extend(other.deletions);
+        self.unknown.extend(other.unknown);
+    }
+
     /// Adds deletions.
     pub fn add(&mut self, deletions: impl IntoIterator<Item = Deletion>) {
         self.deletions.extend(deletions.into_iter().map(Entry::from));

@@ -17,6 +17,8 @@ pub(crate) struct Followed {
     pub(crate) last_snapshot: u64,
     /// Snapshots up to this number were taken before a recovery, and are discarded.
     pub(crate) rewound: u64,
+    /// Whether the last round has compared the offsets of all groups here with the source's.
+    pub(crate) is_compared: bool,
     /// The copies that clients wait for.
     pub(crate) arrivals: SortedMap<(Name, Client), Arrival>,
     /// The ids that are looked up at the source, each with the time at which that ended.

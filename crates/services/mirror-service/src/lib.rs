@@ -79,8 +79,13 @@ impl Service for Mirrors {
     fn pending_deletions(self: Arc<Self>) -> BoxFuture<'static, Pending> {
         let mut pending = Pending::default();
         for mirror in self.all() {
-            let config = mirror.view().config;
-            mirror.copies.lock().add_pending_deletions(&config, &mut pending);
+            let is_compared = mirror.followed.lock().is_compared;
+            let has_asked = is_compared && mirror.copies.lock().are_answered();
+            if !has_asked && mirror.view().topics.values().any(|of| of.state.is_read_only()) {
+                pending
+                    .unknown
+                    .push(format!("the mirror {} has not compared all with its source", mirror.name));
+            }
         }
         Box::pin(std::future::ready(pending))
     }

@@ -99,6 +99,7 @@ async fn lead(tables: &Arc<Tables>, handle: &Arc<Handle>, tasks: &Arc<Tasks>) ->
         Some(entry) => Entry::clone(&entry),
         None => {
             handle.report(None);
+            handle.state.lock().has_asked = true;
             if tables.active_config(handle).is_none() {
                 handle.monitor.note_progress();
             }
@@ -236,6 +237,10 @@ impl<'a> Committer<'a> {
             self.handle.monitor.note_progress();
         }
         if let Some(round) = self.round.take() {
+            // Retention has been planned in this pass. Only an upsert table deletes in a round.
+            if self.table.mode != TableMode::Upsert || round.is_complete && round.problem.is_none() {
+                self.handle.state.lock().has_asked = true;
+            }
             self.handle.note_round(round);
         }
     }
@@ -340,9 +345,20 @@ impl<'a> Committer<'a> {
         let policy = self.entry.policy;
         let tables = Arc::clone(self.tables);
         let entry = self.entry.clone();
-        let permit =
-            move |rows| tables.permit(crate::deletion(Reason::TableRetention, &entry, Extent::Rows(rows)));
-        let plan = self.tables.files.compute(move || maintenance::plan(&table, &policy, now, permit)).await;
+        let plan = move || {
+            let mut has_expired_rows = false;
+            let plan = maintenance::plan(&table, &policy, now, |rows| {
+                has_expired_rows = true;
+                tables.permit(crate::deletion(Reason::TableRetention, &entry, Extent::Rows(rows)))
+            });
+            if plan.is_ok() && !has_expired_rows {
+                let deletions = &tables.coordinators.replicas.metrics.deletions;
+                let own = (Reason::TableRetention, entry.topic_id());
+                deletions.forget_refused(|it| (it.reason, it.topic_id) == own);
+            }
+            plan
+        };
+        let plan = self.tables.files.compute(plan).await;
         let problem = plan.as_ref().err().filter(|_| policy.is_maintained).map(ToString::to_string);
         let plan = plan.unwrap_or_default();
         if problem.is_some() || !self.machine.has_failed_job(&plan) {

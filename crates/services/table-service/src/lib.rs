@@ -55,9 +55,7 @@ use chronik_runtime::env::Env;
 use chronik_runtime::metrics::{Page, write_all};
 use chronik_runtime::wait::{Changes, unless};
 use chronik_table::convert::{Lookup, Named};
-use chronik_table::maintenance;
 use chronik_table::maintenance::Policy;
-use chronik_table::progress::Progress;
 use chronik_types::permit::{Deletion, Extent, Permit, Reason};
 use chronik_types::{Name, SortedMap, TopicId};
 use futures_util::future::BoxFuture;
@@ -164,35 +162,10 @@ impl Service for Tables {
                     _ => pending.unknown.push("the tables in the bucket cannot be listed".to_owned()),
                 }
             }
-            for handle in self.committers() {
-                let entry = self.catalog.entry(handle.topic_id);
-                let policy = self.policy(handle.topic_id).or(entry.as_ref().map(|entry| entry.policy));
-                let Some((entry, policy)) = entry.zip(policy) else { continue };
-                let is_upsert = entry.mode == TableMode::Upsert.name();
-                if policy.retention_ms.is_none() && !is_upsert {
-                    continue;
-                }
-                let Some(table) = handle.state.lock().table.clone() else {
-                    pending.unknown.push(format!("it has not loaded the table of {}", handle.topic));
-                    continue;
-                };
-                if is_upsert && let Some(progress) = Progress::of(&table.metadata.properties) {
-                    let ends = self.stable_offsets(handle.topic_id, progress.positions.len()).await;
-                    let ahead = progress.positions.iter().zip(ends.into_iter().map(Result::ok));
-                    let rows = ahead.filter_map(|(at, end)| u64::try_from(at.next.0 - end?.0).ok()).sum();
-                    pending
-                        .add((rows > 0).then(|| deletion(Reason::TableDiverged, &entry, Extent::Rows(rows))));
-                }
-                let now = self.cluster.clocks.date(self.env());
-                let ask = move || {
-                    let mut asked = None;
-                    let _ = maintenance::plan(&table, &policy, now, |rows| {
-                        asked = Some(deletion(Reason::TableRetention, &entry, Extent::Rows(rows)));
-                        None
-                    });
-                    asked
-                };
-                pending.add(self.files.compute(ask).await);
+            for handle in self.committers().iter().filter(|handle| !handle.state.lock().has_asked) {
+                pending
+                    .unknown
+                    .push(format!("it has not compared the table of {} with its topic", handle.topic));
             }
             pending
         })

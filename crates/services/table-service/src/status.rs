@@ -39,6 +39,8 @@ pub(crate) struct Shared {
     pub(crate) ends: Vec<Offset>,
     /// The last time at which the table had all stable records; at first, the committer's start.
     current_at: Duration,
+    /// Whether the committer has got far enough to ask for the permits of all that it would delete.
+    pub(crate) has_asked: bool,
     /// The id of a table that is to be dropped.
     pub(crate) drop_requested: Option<String>,
     pub(crate) requests: Requests,

@@ -19,12 +19,25 @@ use super::replication::{self, stalls};
 use super::volumes::Volumes;
 use super::{Replicas, change_feed, load, moves};
 use crate::calls::Handlers;
-use crate::service::Service;
+use crate::service::{ImageChange, Service};
+use crate::supervisor::Plan;
 
 /// The most unserved replicas that get a sample of their own.
 const NAMED_UNSERVED_MAX: usize = 1000;
 
+/// The refusals that a change of settings may have made wrong. They can be forgotten then, since each review works these
+/// deletions out anew.
+const PREDICTED: [Reason; 5] =
+    [Reason::RetentionTime, Reason::RetentionSize, Reason::Compaction, Reason::NotTiered, Reason::KeptSize];
+
 impl Service for Replicas {
+    fn plan(self: Arc<Self>, change: &ImageChange, _: &mut Plan) {
+        if change.has_new_configs {
+            let is_confirmed = !change.image.state.is_recovering();
+            self.metrics.deletions.forget_refused(|it| is_confirmed || PREDICTED.contains(&it.reason));
+        }
+    }
+
     fn stop(&self) -> BoxFuture<'_, ()> {
         Box::pin(closing::close_logs(&self.cluster.env, &self.checkpoints))
     }
@@ -81,9 +94,29 @@ impl Replicas {
         load::start(self);
     }
 
+    /// Returns the deletions in users' topics that this node has refused, but for those of mirrors that have stopped since.
+    pub fn refused_deletions(&self) -> Pending {
+        let image = self.cluster.image();
+        let is_intended = |Deletion { reason, topic, .. }: &Deletion| match reason {
+            Reason::MirrorStart | Reason::MirrorDiverged | Reason::MirrorOffsets => {
+                image.state.mirrored(topic).is_some_and(|of| of.state.is_read_only())
+            }
+            _ => self.cluster.internal_topic(topic).is_none(),
+        };
+        let (refused, is_complete) = self.metrics.deletions.refused();
+        let mut pending = Pending::default();
+        pending.add(refused.into_iter().filter(is_intended));
+        if !is_complete {
+            pending.unknown.push("it has refused more deletions than it remembers".to_owned());
+        }
+        pending
+    }
+
     /// Returns what retention and compaction are going to take of the users' logs here, the stray logs of partitions
-    /// that the metadata lacks, and the deleted topics whose time is over. Blocks.
+    /// that the metadata lacks, and the deleted topics whose time is over. Has the kept logs ask for their permits
+    /// now. Blocks.
     fn ask_logs(&self) -> Pending {
+        super::kept::enforce(self);
         let now = self.cluster.clocks.date(&*self.cluster.env);
         let mut pending = Pending::default();
         let all = self.partitions.all();

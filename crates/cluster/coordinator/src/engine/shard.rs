@@ -501,8 +501,8 @@ impl<C: Coordinator> Shard<C> {
                 if serving.coordinator.ledger().take_too_large() {
                     *self.too_large_at.lock() = Some(now);
                 }
-                for permit in serving.coordinator.ledger().take_permits() {
-                    self.partition.deletions().note(&permit);
+                for (trust, deletion) in serving.coordinator.ledger().take_asked() {
+                    self.partition.deletions().permit(trust, deletion);
                 }
                 serving.timeouts.expire(at.clock);
                 let due = serving.next_deadline();

@@ -72,13 +72,15 @@ impl Services {
         if let Some(registry) = &registry {
             crate::context::registry::add_handler(registry, &mut handlers);
         }
-        handlers.add(&Arc::new(all.clone()), |all, _, ListPendingDeletions {}| async move {
+        let asked = Arc::new((all.clone(), Arc::clone(&core.replicas)));
+        handlers.add(&asked, |asked, _, ListPendingDeletions {}| async move {
+            let (all, replicas) = &*asked;
             let mut pending = Pending::default();
-            for service in all.iter() {
-                let Pending { deletions, unknown } = Arc::clone(service).pending_deletions().await;
-                pending.deletions.extend(deletions);
-                pending.unknown.extend(unknown);
+            for service in all {
+                pending.append(Arc::clone(service).pending_deletions().await);
             }
+            // These come last, so they include those of every deleter that has just said that it has asked.
+            pending.append(replicas.refused_deletions());
             Ok(pending)
         });
         for service in &all {

@@ -20,7 +20,6 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use chronik_broker_core::replicas::replication::Key;
-use chronik_calls::deletion::Pending;
 use chronik_client::route::Leader;
 use chronik_config::{MirrorConfig, MirrorState, MirroredTopic};
 use chronik_metadata::cluster::Topic;
@@ -284,26 +283,13 @@ impl Copies {
         }
     }
 
-    /// Adds the records that the copies here would delete to agree with their source.
-    pub(crate) fn add_pending_deletions(&self, config: &MirrorConfig, pending: &mut Pending) {
-        for copy in self.copies.values() {
-            let Assigned { partition, of, .. } = &copy.assigned;
-            let Ok(offsets) = partition.offsets() else { continue };
-            let start = copy.start.max(copy.followed_start(config)).min(offsets.log_end);
-            let is_answered = matches!(copy.step, Step::Fetching { is_answered: true, .. });
-            if of.state == MirrorState::Recovering {
-                pending.add([partition.deletion(Reason::MirrorDiverged, offsets.log_start..offsets.log_end)]);
-            } else if offsets.log_start < start {
-                pending.add([partition.deletion(Reason::MirrorStart, offsets.log_start..start)]);
-            } else if !is_answered && of.state.copies() && config.follows_log_start(of) {
-                let topic = &partition.name.topic;
-                pending.unknown.push(format!(
-                    "the mirror {} does not know where its source's {topic} starts",
-                    config.name
-                ));
-            }
-        }
-        pending.unknown.dedup();
+    /// Whether the source has answered for each partition that is to be copied here.
+    pub(crate) fn are_answered(&self) -> bool {
+        self.copies.values().all(|copy| {
+            let state = copy.assigned.of.state;
+            let is_idle = !state.copies() && state != MirrorState::Recovering;
+            is_idle || matches!(copy.step, Step::Fetching { is_answered: true, .. })
+        })
     }
 
     /// Whether a partition is being copied, and has not failed.

@@ -184,6 +184,15 @@ pub(super) async fn copy_all(mirror: &Mirror, trigger: &Trigger) -> Result<(), E
     Error::first_of(problems)
 }
 
+/// Whether every group has a coordinator, and those here have loaded their groups.
+pub(super) fn are_loaded(mirror: &Mirror, view: &View) -> bool {
+    let mut partitions =
+        view.image.state.topic_named(GROUPS.name).into_iter().flat_map(|it| it.partitions.values());
+    let shards = mirror.coordinators.engine.shards::<Groups>().all();
+    partitions.all(|it| !it.rare.awaits_recovery)
+        && shards.iter().all(|shard| shard.inspect(|_| ()).is_some())
+}
+
 /// Returns the groups to ask for even if the source does not list them: those with copies, and those that are named.
 fn known_here(mirror: &Mirror, view: &View) -> SortedSet<Name> {
     let named = view.config.groups.iter().filter(|pattern| !pattern.contains(['*', '?']));

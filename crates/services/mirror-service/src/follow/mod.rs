@@ -109,7 +109,9 @@ async fn follow_groups(mirror: &Mirror) {
             mirror.report("groups", None);
         }
         let view = mirror.until(|view| view.has(is_followed).then(|| view.clone())).await;
+        let is_loaded = groups::are_loaded(mirror, &view);
         let problem = groups::copy_all(mirror, &Trigger::Periodic).await.err();
+        mirror.followed.lock().is_compared = is_loaded && problem.is_none();
         // After a cut-over the source may be shut down.
         let is_needed = mirror.view().has(MirrorState::is_read_only);
         mirror.report("groups", problem.filter(|_| is_needed).map(|problem| problem.to_string()));

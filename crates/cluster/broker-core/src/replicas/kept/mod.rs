@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use uuid::Uuid;
 
 pub(super) use calls::add_handlers;
-pub(crate) use space::{give_up_all, make_room_to_start, watch_space};
+pub(crate) use space::{enforce, give_up_all, make_room_to_start, watch_space};
 
 use super::found::{FoundLog, OpenFailure, Unopened};
 use super::reconcile::Reconcile;

@@ -65,7 +65,8 @@ pub(crate) fn make_room_to_start(dir: &LogDir, kept: &mut Vec<PathBuf>) -> Resul
     Ok(())
 }
 
-fn enforce(replicas: &Replicas) {
+/// Enforces the bounds once. Blocks.
+pub(crate) fn enforce(replicas: &Replicas) {
     let bytes_max = replicas.cluster.config().undelete.bytes_max;
     let now = replicas.cluster.env.elapsed();
     let reconcile = replicas.reconcile.lock();
