@@ -202,8 +202,7 @@ fn a_node_on_its_backup_leaves_the_later_segments_in_the_bucket() {
     wait_until("the node has deleted its own segment", || !site.has_object_with("other"));
     let read = chronik(&["tier", "cat", "tiered", "--from", "1", "--url", &site.url()], "");
     assert_eq!(read.stdout, b"second\n", "{read:?}");
-    let verified = chronik(&["tier", "verify", "--deep", "--url", &site.url()], "");
-    assert!(verified.status.success(), "{verified:?}");
+    says(&node, &format!("tier verify --url {}", site.url()), "foreign: tiered-");
 }
 
 #[test]
