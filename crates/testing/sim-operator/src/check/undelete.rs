@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use chronik_admin::group::describe_if_exists;
 
 use crate::excuses::Excuse;
 use crate::ledger::Job;
@@ -21,6 +22,15 @@ impl Operator {
         let Some(former) = self.topic_id(topic) else { return Ok(()) };
         self.insist("config set chronik.topic.undelete.ms=3600000")?;
         self.stop_clients(|_| true)?;
+        // A member whose request to leave has failed stays until its session ends.
+        let members = self.ledger.lock().jobs(|job| !job.group.is_empty());
+        for job in members.iter().filter(|job| job.topic == topic) {
+            self.within(BOUND, |operator| {
+                let group = describe_if_exists(&mut operator.client, &job.group)?;
+                ensure!(group.is_none_or(|it| it.members.is_empty()), "not served: {job} stays in its group");
+                Ok(())
+            })?;
+        }
         self.client.sleep(MARKING_TIME);
         let finished = self.within(BOUND, Operator::finished)?;
         self.insist(&format!("topic delete {topic} --execute"))?;
