@@ -1,6 +1,6 @@
 apiVersion: v2
 name: chronik
-description: Apache Kafka, node for node, in one small binary
+description: A broker that is compatible with Apache Kafka, in one small binary
 type: application
 version: 1.0.0
 appVersion: 1.0.0

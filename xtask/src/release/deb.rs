@@ -19,7 +19,7 @@ pub fn build(repo: &Repo, parts: &Parts) -> Result<(String, Vec<u8>)> {
     let control = format!(
         "Package: chronik\nVersion: {}\nArchitecture: {ARCHITECTURE}\nMaintainer: The Chronik authors <chronik@localhost>\n\
          Installed-Size: {}\nDepends: libc6 (>= 2.{}), passwd\nSection: net\nPriority: optional\n\
-         Description: Apache Kafka, node for node, in one small binary\n \
+         Description: A broker that is compatible with Apache Kafka, in one small binary\n \
          A broker and controller that speaks Kafka's protocol, and keeps Kafka's files.\n",
         // A tilde sorts before the end of a version, so the release is an upgrade of its candidates.
         parts.version.replace(CANDIDATE, "~rc"),

@@ -27,7 +27,7 @@ pub fn build(repo: &Repo, parts: &Parts) -> Result<(String, Vec<u8>)> {
     }
     let metadata = format!(
         "Metadata-Version: 2.1\nName: chronik\nVersion: {version}\n\
-         Summary: Apache Kafka, node for node, in one small binary, with a pytest fixture\n\
+         Summary: A broker that is compatible with Apache Kafka, in one small binary, with a pytest fixture\n\
          License: Apache-2.0\nRequires-Python: >=3.9\nClassifier: Framework :: Pytest\n"
     );
     let platform = if IS_LINUX {

@@ -10,7 +10,7 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::{adopt, dev, examples, format, help, hints, log, start};
 
-/// Apache Kafka, node for node, in one small binary.
+/// A broker that is compatible with Apache Kafka, in one small binary.
 #[derive(Parser)]
 #[command(name = "chronik", version, arg_required_else_help = true)]
 struct Cli {
