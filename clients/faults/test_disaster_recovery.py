@@ -101,11 +101,15 @@ class Site:
     def await_elections(self):
         proc.eventually(lambda: assert_contains(self.follow("cluster review-recovery"), "Every partition has elected"))
 
-    def finish(self):
-        """Steps 4 and 6."""
+    def finish(self, unknown=None):
+        """Steps 4 and 6. `unknown` is a topic that the recovered metadata lacks."""
         self.start().await_elections()
         self.check()
-        assert_contains(self.follow("--confirm"), "is confirmed")
+        if unknown:
+            assert_contains(self.follow("--confirm", expect="failure"), f"{unknown}: files of partition 0")
+            assert_contains(self.run("chronik cluster review-recovery --confirm --yes"), "is confirmed")
+        else:
+            assert_contains(self.follow("--confirm"), "is confirmed")
         client.wait_in_sync(self.cluster)
         for topic in self.acknowledged:
             self.write(topic)
@@ -227,7 +231,7 @@ def test_copies_of_different_times_with_moves_and_new_topics_between(servers, so
     [kept] = site.nodes[3].data.glob("__cluster_metadata-0/before-recovery-*")
     site.run(f"chronik cluster recover-quorum --config server.properties --from {kept} --execute", on=9)
     site.acknowledged["invoices"] = invoices
-    site.finish()
+    site.finish(unknown="invoices-recovered")
 
 
 def test_the_only_controllers_log_is_damaged(servers):
