@@ -17,6 +17,7 @@ from harness import client, install, proc, protocol, registry, shares, tools
 from harness.asserts import assert_contains
 from harness.brokers import AUTHORIZER, SCRAM_LISTENER, SLOW_FAILURE_DETECTION
 from migration import contents
+from product.test_table_tools import await_table, recreate
 from tables import tabling
 from tiered import tiering
 
@@ -37,7 +38,8 @@ PROPERTIES = shares.PROPERTIES | LASTING | tiering.QUICK | AUTHORIZER | SCRAM_LI
 }
 TOPICS = {
     "archive": tiering.AT_ONCE, "archived-table": tiering.AT_ONCE | {"cleanup.policy": "compact"},
-    "orders": tabling.APPEND | tiering.AT_ONCE | {"chronik.value.validation": "payload"}, "stock": tabling.UPSERT,
+    "orders": tabling.APPEND | tiering.AT_ONCE | {"chronik.value.validation": "payload"},
+    "stock": tabling.UPSERT | {"chronik.table.columns": "count long"},
     "mails": {"max.message.bytes": 1000, "chronik.leader.rack": "a"},
     "later": {"chronik.schedule.target": "mails", "chronik.schedule.max.delay.ms": CENTURIES_MS},
     "jobs": {}, "dlq.jobs": shares.TAKES_DEAD_LETTERS,
@@ -111,7 +113,7 @@ def fill(site):
     run("consume archive --group billing -n 5")
     site.order("tea", "jam", "bun")
     site.shows("table verify orders", "read 3 rows")
-    run("table erase orders --where item=jam --yes")
+    run("table erase orders --offsets 0:1 --yes")
     # Only the table has this record now.
     run("topic trim orders --before 1 --execute")
 
@@ -188,7 +190,10 @@ def test_a_node_goes_on_with_the_directory(servers, recorded):
     for topic, rows in (("orders", 3), ("stock", 4)):
         tabling.Catalog.of(site.node).wait_current(site.bootstrap, topic)
         assert_contains(run(f"table verify {topic}"), f"read {rows} rows")
-    assert "3 rows, 1 of them from its old files" in run("table rebuild orders")
+    # The new table has neither the erased row, nor the one whose record is gone.
+    former = recreate(run, "orders")
+    await_table(run, "orders", rows=2, lag=0)
+    await_table(run, former, rows=3)
 
     proc.wait_until("all records are pending, and one is rejected",
                     lambda: f"later mails {PENDING} 1 " in " ".join(run("schedule list", expect=None).split()))

@@ -9,6 +9,7 @@ import functools
 import json
 import os
 import re
+import shlex
 import sys
 import urllib.request
 
@@ -33,7 +34,7 @@ def with_store(folder):
 
 
 def commands(broker):
-    return lambda line, **process: chronik(*line.split(), "-b", broker.bootstrap, **process)
+    return lambda line, **process: chronik(*shlex.split(line), "-b", broker.bootstrap, **process)
 
 
 def await_table(run, name, /, **expected):
@@ -43,6 +44,14 @@ def await_table(run, name, /, **expected):
         return found
 
     return proc.eventually(check)
+
+
+def recreate(run, topic, options=""):
+    """Returns the name of the former table, once the new one exists."""
+    old = await_table(run, topic)
+    run(f"table recreate {topic} {options} --yes")
+    proc.wait_until("the new table exists", lambda: await_table(run, topic, state="active")["id"] != old["id"])
+    return f"{old['name']}__{old['id'][:8]}"
 
 
 def get(url):
@@ -138,8 +147,8 @@ def test_each_command_needs_the_rights_that_the_guide_names(broker, run, tmp_pat
     allow("alter-configs")
     allow("describe")
     proc.eventually(lambda: assert_contains(as_alice("table list"), "hers"))
-    for line in "table verify hers", "table drop hers --yes", "table rebuild hers", "table erase hers --key k --yes":
-        assert_contains(as_alice(line, expect="failure"), "TOPIC_AUTHORIZATION_FAILED")
+    for line in "verify hers", "drop hers --yes", "recreate hers --yes", "erase hers --key k --yes":
+        assert_contains(as_alice(f"table {line}", expect="failure"), "TOPIC_AUTHORIZATION_FAILED")
     assert "secret" not in as_alice("table describe hers").split("DuckDB")[0]
     await_table(run, "hers", state="active")
     as_alice("topic alter hers --set chronik.table=off")
@@ -154,7 +163,8 @@ def test_each_command_needs_the_rights_that_the_guide_names(broker, run, tmp_pat
 
 
 def test_lag_columns_and_rows_are_shown(broker, run):
-    run("topic create slow -c chronik.table=append -c chronik.table.interval.ms=1h")
+    run("topic create slow -c chronik.table=append -c chronik.table.interval.ms=1h "
+        "-c 'chronik.table.columns=item string, price double'")
     await_table(run, "slow", snapshots=1)
     run("produce slow", stdin='{"item": "green tea", "price": 2.5}\n' * 100)
     await_table(run, "slow", rows=0, lag=100)
@@ -204,7 +214,7 @@ def test_restored_topic_gets_the_rows_of_its_lost_table(servers):
     assert_contains(run("table verify orders"), "0 differences")
     # The new record has the offset of the lost one.
     run("produce local", stdin="second\n")
-    assert_contains(run("table rebuild local"), "2 rows, 1 of them from its old files")
+    await_table(run, "local", rows=2)
     assert_contains(run("table verify local"), "read 2 rows", "not checked")
     assert_contains(get(f"{new.console}/table?name=orders"), "healthy", "DuckDB", "/iceberg", "timestamptz", "third")
     assert "origin" not in run("topic describe orders")

@@ -32,25 +32,29 @@ TIMES = [datetime(1931, 5, 4, 3, 2, 1, 999_000, UTC), datetime(1970, 1, 1, tzinf
 
 class Topic:
     def __init__(self, node, login, rng, name, config):
-        self.node, self.rng, self.names = node, rng, {}
+        self.node, self.rng, self.names, self.bad, self.declared = node, rng, {}, set(), None
         self.catalog, self.registry = tabling.Catalog.of(node, login), Registry(node.registry, login)
         self.is_upsert = config["chronik.table"] == "upsert"
         self.name = client.create_topic(node.bootstrap, name, PARTITIONS, config=config)
         self.producer = Producer({"bootstrap.servers": node.bootstrap, "log_level": 0})
 
-    def register(self, schema, kind="AVRO", **names):
-        """Each schema has a subject of its own, so that no rule of compatibility applies."""
-        text = schema if kind == "PROTOBUF" else json.dumps(schema)
-        schema_id = self.registry.register(f"{self.name}-Row{uuid.uuid4().hex}", text, kind)
+    def register(self, schema, kind="AVRO", subject=None, **names):
+        """No rule of compatibility applies."""
+        subject = subject or f"{self.name}-value"
+        proc.eventually(lambda: self.registry.ask("PUT", f"/config/{subject}", {"compatibility": "NONE"}))
+        schema_id = self.registry.register(subject, schema if kind == "PROTOBUF" else json.dumps(schema), kind)
         self.names[schema_id] = names
         return schema_id
 
-    def commit(self, records):
+    def send(self, records):
         """Records are values, or arguments for `produce`. They are of a past day, whose files are merged sooner."""
         for at, record in enumerate(records):
             self.producer.produce(self.name, **{"partition": at % PARTITIONS, "timestamp": PAST_MS + at,
                                                 **(record if isinstance(record, dict) else {"value": record})})
         assert self.producer.flush(proc.DEADLINE) == 0
+
+    def commit(self, records):
+        self.send(records)
         self.catalog.wait_current(self.node.bootstrap, self.name)
 
     def pick(self, choices, commits=COMMITS):
@@ -60,8 +64,9 @@ class Topic:
             few = {name: self.rng.choices(values, k=self.rng.randint(1, 3)) for name, values in choices.items()}
             yield [{name: self.rng.choice(few[name]) for name in few} for _ in range(RECORDS)]
 
-    def expected(self):
-        return rows.expected(self.node.bootstrap, self.name, self.registry, is_upsert=self.is_upsert, names=self.names)
+    def expected(self, **model):
+        return rows.expected(self.node.bootstrap, self.name, self.registry, is_upsert=self.is_upsert, names=self.names,
+                             **{"bad": self.bad, "plain": lambda _: self.declared, **model})
 
 
 def record(name, /, **fields):
@@ -80,17 +85,17 @@ def decimal(precision, scale):
     return logical("bytes", "decimal", precision=precision, scale=scale)
 
 
-def avro_encoder(topic, schema, **names):
+def avro_encoder(topic, schema, subject=None, **names):
     def encode(value):
         rows.library("fastavro").schemaless_writer(out := io.BytesIO(), schema, value)
         return framed(schema_id, out.getvalue())
 
-    schema_id = topic.register(schema, **names)
+    schema_id = topic.register(schema, "AVRO", subject, **names)
     return encode
 
 
-def protobuf_encoder(topic, source, **names):
-    schema_id = topic.register(source, "PROTOBUF", **names)
+def protobuf_encoder(topic, source, subject=None, **names):
+    schema_id = topic.register(source, "PROTOBUF", subject, **names)
     return lambda value: framed(schema_id, b"\0" + rows.message_class(source)(**value).SerializeToString())
 
 
@@ -184,10 +189,11 @@ def protobuf(topic):
         topic.commit(map(encode, values))
 
 
-def json_schema(topic):
-    def typed(kind, **more):
-        return {"type": kind, **more}
+def typed(kind, **more):
+    return {"type": kind, **more}
 
+
+def json_schema(topic):
     place = typed("object", properties={"city": typed("string"), "floor": typed("integer")})
     fields = {
         "flag": (typed("boolean"), [True, False]), "count": (typed("integer"), LONGS),
@@ -208,10 +214,20 @@ def json_schema(topic):
 
 
 def plain_json(topic):
-    """Integers are followed by fractions, at the top, in a struct and in a list. Ids beyond 2^53 stay exact."""
+    """Later values have other members and other types, at the top, in a struct and in a list."""
+    def members(**kinds):
+        return typed("object", properties={name: typed(kind) if isinstance(kind, str) else kind
+                                           for name, kind in kinds.items()})
+
+    tabling.alter(topic.node.bootstrap, topic.name, {"chronik.table.columns": (
+        "item string, price double, id long, paid boolean, sizes list<long>, "
+        "place struct<city: string, height: double>, lines list<struct<sku: string, count: long>>")})
+    topic.declared = members(item="string", price="number", id="integer", paid="boolean",
+                             sizes=typed("array", items=typed("integer")), place=members(city="string", height="number"),
+                             lines=typed("array", items=members(sku="string", count="integer")))
     first = {"item": TEXTS, "price": [20, -3, 0], "id": LONGS, "paid": [True, False, None], "sizes": [[1, 2], [3]],
              "place": [{"city": "Bonn", "height": 60}, None], "lines": [[{"sku": "a", "count": 2}]]}
-    later = first | {"price": [19.99, 7], "id": [1 << 70, 5], "sizes": [[0.5], []], "note": [None, "new"],
+    later = first | {"price": [19.99, 7], "id": [1 << 70, 5], "sizes": [[0.5], []], "note": ["new"],
                      "place": [{"height": 0.25, "country": "NO"}], "lines": [[{"count": 1.5}, {"gift": True}]]}
     for values in (*topic.pick(first, 2), *topic.pick(later, 2)):
         topic.commit(json.dumps(value).encode() for value in values)
@@ -237,9 +253,12 @@ def bad_records(topic):
                              "JSON")
     texts = [b'{"text": "a", "n": 1}', b'{"text": "a", "n": 1.5}', b'{"text": "a", "n": 9223372036854775808}', b"{",
              b'{"text": "a", "n": "many"}']
-    bad = [good[:-1], good + b"\0", good.replace(b"Bonn", b"Bon\xff"), framed(999_999, b"\2"), other[:-1],
-           other.replace(b"tea", b"te\xff")]
-    for records in topic.pick({"value": [good, other, b"plain", None, *bad, *(framed(json_id, one) for one in texts)]}):
+    foreign = avro_encoder(topic, record("Other", n="string"), f"other-{topic.name}-value")({"n": "tea"})
+    topic.bad.add(int.from_bytes(foreign[1:5]))
+    topic.commit([good, other, framed(json_id, texts[0])])
+    bad = [foreign, good[:-1], good + b"\0", good.replace(b"Bonn", b"Bon\xff"), framed(999_999, b"\2"),
+           other[:-1], other.replace(b"tea", b"te\xff")]
+    for records in topic.pick({"value": [good, other, None, *bad, *(framed(json_id, one) for one in texts)]}):
         topic.commit(records)
 
 
@@ -275,26 +294,29 @@ def changes(topic):
         "place": (record("Place", city="string", zip="int"), [{"city": "Bonn", "zip": 53111}, {"city": "", "zip": 1}]),
         "lines": (array(record("Line", sku="string")), [[], [{"sku": "a"}]]),
         "rate": (decimal(10, 2), money("-0.25", "19.99")), "shares": ({"type": "map", "values": "int"}, [{"a": 1}])}
-    # Iceberg cannot promote to these, so the files are rewritten. Those of the later steps stay as they are.
-    retyped = first | {"code": ("string", TEXTS), "rate": (decimal(12, 4), money("0.1234", "7.0000")),
-                       "shares": ({"type": "map", "values": "double"}, [{"a": 0.5}])}
-    wider = retyped | {
+    wider = first | {
         "id": ("long", LONGS), "price": ("double", DOUBLES), "note": (["null", "string"], [None, *TEXTS]),
         "amount": (decimal(20, 2), money("-123456789012345678.90", "7.00")), "sizes": (array("long"), [LONGS]),
         "place": (record("Place", country="string", zip="long", city="string"),
                   [{"country": "NO", "zip": 1 << 40, "city": "Oslo"}, {"country": "DE", "zip": 2, "city": "Ulm"}]),
         "lines": (array(record("Line", sku="string", count="int")), [[{"sku": "b", "count": 2}]])}
     renamed = {
-        "id": ("long", LONGS), "full_name": ("string", TEXTS), "code": ("string", TEXTS), "ID": ("int", INTS),
+        "id": ("long", LONGS), "full_name": ("string", TEXTS), "ID": ("int", INTS),
         "place": (record("Place", zip="int"), [{"zip": 1}, {"zip": 7}]), "_partition": ("int", INTS),
         "_kafka_offset": ("string", TEXTS)}
-    for fields in (first, retyped, wider):
-        avro_fields(topic, fields, 2, name="full_name")
+    for fields in (first, wider):
+        avro_fields(topic, fields, 2)
+    # An alias renames no column.
     avro_fields(topic, renamed, 2, {"full_name": ["name"]},
                 ID="ID_1", _partition="_partition_1", _kafka_offset="_kafka_offset_1")
+    # Iceberg has no promotion to these.
+    for name, kind, value in (("code", "string", "A7"), ("rate", decimal(12, 4), Decimal("0.1234"))):
+        unfit = avro_encoder(topic, record("Row", never="int", **{name: kind}))({"never": 1, name: value})
+        topic.bad.add(int.from_bytes(unfit[1:5]))
+        topic.commit([unfit])
     # Old and new producers run side by side.
-    avro_fields(topic, first, 1, name="full_name")
-    old = protobuf_encoder(topic, 'syntax = "proto3"; message Row { int32 id = 1; string label = 2; }', label="title")
+    avro_fields(topic, first, 1)
+    old = protobuf_encoder(topic, 'syntax = "proto3"; message Row { int32 id = 1; string label = 2; }')
     new = protobuf_encoder(topic, 'syntax = "proto3"; message Row { int64 id = 1; string title = 2; }')
     topic.commit([old({"id": 1, "label": "old"}), old({"id": 2})])
     topic.commit([new({"id": 1 << 50, "title": "new"}), old({"id": 3, "label": "old"})])

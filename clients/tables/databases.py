@@ -51,12 +51,12 @@ LOCAL, ZONED = moment("%F %T.%f", datetime.datetime.fromisoformat), moment("%F %
 JSON = Type(lambda rng: json.dumps({"a": noise(rng)}), str)
 COMMON = {
     "smallint": integer(16), "int": integer(32), "bigint": integer(64), "numeric(10,2)": decimal(10, 2),
-    "numeric(14,4)": decimal(14, 4), "numeric(30,6)": decimal(27, 6), "date": DATE, "json": JSON,
+    "numeric(14,2)": decimal(14, 2), "numeric(30,6)": decimal(27, 6), "date": DATE, "json": JSON,
     "float4": Type(lambda rng: rng.randrange(4000) / 8, float), "float8": Type(lambda rng: rng.random(), float),
     "varchar(20)": Type(lambda rng: rng.choice(["", "tea", 'Grüße "☕"', "12"]), str), "text": Type(noise, str),
     "time(6)": moment("%T.%f", lambda text: f"{datetime.time.fromisoformat(text):%T.%f}"), DEFAULTED: integer(32),
 }
-WIDER = {"smallint": "int", "int": "bigint", "numeric(10,2)": "numeric(14,4)", "float4": "float8",
+WIDER = {"smallint": "int", "int": "bigint", "numeric(10,2)": "numeric(14,2)", "float4": "float8",
          "varchar(20)": "text"}
 
 
@@ -160,6 +160,7 @@ class Postgres(Database):
     def __init__(self, servers, rng):
         self.port, sql = start_postgres(servers)
         super().__init__(rng, lambda text: sql(f"\\pset format unaligned\n\\encoding UTF8\n{text}"))
+        self.sql("ALTER TABLE orders REPLICA IDENTITY FULL")
 
     def connector(self, name, _):
         return {"connector.class": "io.debezium.connector.postgresql.PostgresConnector", "plugin.name": "pgoutput",

@@ -129,11 +129,14 @@ def _from_json(schema, value, extra, misfits, path=""):
     number = int | float
     wanted = {"boolean": bool, "integer": number, "number": number, "string": str, "array": list, "object": dict}
     time = schema.get("format") == "date-time" and datetime.datetime.fromisoformat(value)
-    if not isinstance(value, wanted[kind]) or (time and not time.tzinfo):
+    is_fraction = kind == "integer" and isinstance(value, float) and not value.is_integer()
+    is_huge = kind == "integer" and isinstance(value, int) and not -1 << 63 <= value < 1 << 63
+    if not isinstance(value, wanted[kind]) or is_fraction or is_huge or (time and not time.tzinfo):
         misfits[path[:-1]] = value
         return None
     if kind == "array":
-        return [_from_json(schema["items"], item, extra, misfits, path) for item in value]
+        return [_from_json(schema["items"], item, extra, misfits, f"{path[:-1]}[{at}].")
+                for at, item in enumerate(value)]
     if kind == "object":
         extra |= {path + name: member for name, member in value.items() if name not in schema["properties"]}
         return {name: _from_json(one, value.get(name), extra, misfits, f"{path}{name}.")
@@ -143,6 +146,8 @@ def _from_json(schema, value, extra, misfits, path=""):
 
 def _json(schema, payload):
     columns = _from_json(schema, json.loads(payload), extra := {}, misfits := {})
+    if "title" in schema:
+        columns["_kafka_schema"] = schema["title"]
     return columns | {"_kafka_extra": json.dumps(extra | misfits) if extra or misfits else None,
                       "_kafka_error": "bad" if misfits else None}
 
@@ -153,13 +158,17 @@ def _renamed(value, names):
     return {names.get(name, name): _renamed(one, names) for name, one in value.items()}
 
 
-def expected(bootstrap, topic, registry=None, *, is_upsert=False, names=None):
-    """`names` has, by a schema's id, the columns of the fields that do not keep their names."""
+def expected(bootstrap, topic, registry=None, *, is_upsert=False, names=None, bad=(), plain=lambda _: None):
+    """`names` has, by a schema's id, the columns of the fields that do not keep their names.
+
+    `bad` has the ids of the schemas that the table must not use. `plain` returns for a value of plain JSON the columns
+    that it meets, as a JSON Schema.
+    """
     @functools.cache
     def decoder(schema_id):
         status, answer = registry.send("GET", f"/schemas/ids/{schema_id}")
         assert status in (200, 404), answer
-        if status == 404:
+        if status == 404 or schema_id in bad:
             return None
         if answer.get("schemaType") == "PROTOBUF":
             return functools.partial(_protobuf, answer["schema"])
@@ -168,8 +177,9 @@ def expected(bootstrap, topic, registry=None, *, is_upsert=False, names=None):
     def columns(key, value):
         if is_upsert and key is None:
             return {"_kafka_error": "bad", "_kafka_value": value}
-        if value and value.startswith(b'{"'):
-            return json.loads(value)
+        if value and value.startswith(b'{"') and (declared := plain(value)):
+            row = _json(declared, value)
+            return row | {"_kafka_value": row["_kafka_error"] and value}
         if value is None or len(value) < 5 or value[0] != 0:
             return {} if value is None else {"value": value}
         schema_id = int.from_bytes(value[1:5])

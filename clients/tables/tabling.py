@@ -15,6 +15,26 @@ READERS = ["PyIceberg", "DuckDB", "Polars", "Daft", "ClickHouse", "Spark"]
 APPEND = {"chronik.table": "append", "chronik.table.interval.ms": 100, "retention.ms": -1}
 UPSERT = APPEND | {"chronik.table": "upsert"}
 
+# The types whose null a reader returns as empty, with the number of that fault in docs/reference/tables.md.
+LACKS_NULL = {
+    "PyIceberg": (1, lambda kind: isinstance(kind.get("element"), dict) and kind["element"]["type"] == "struct"),
+    "ClickHouse": (2, lambda _: True),
+}
+# Prints every file of a topic's tables as it is, and again as it is decoded.
+DUMP = """
+import pathlib, sys, pyarrow.parquet
+from pyiceberg.avro.file import AvroFile
+from pyiceberg.io.pyarrow import PyArrowFileIO
+for path in pathlib.Path(sys.argv[1]).glob(f"**/tables/{sys.argv[2]}-*/**/*.*"):
+    print(path.read_bytes())
+    if path.suffix == ".parquet":
+        print(pyarrow.parquet.ParquetFile(path).read().to_pylist())
+    if path.suffix == ".avro":
+        with AvroFile(PyArrowFileIO().new_input(str(path))) as entries:
+            print([[dict(part) if hasattr(part, "items") else part for part in getattr(field, "_data", [field])]
+                   for entry in entries for field in entry._data])
+"""
+
 
 class Catalog(collections.namedtuple("Catalog", "url login properties", defaults=[None, ()])):
     """All that a reader is told. `login` is `USER:PASSWORD`, and `properties` are pairs."""
@@ -66,6 +86,13 @@ def create(bootstrap, topic, config):
     chronik("topic", "create", topic, *(f"--config={key}={value}" for key, value in config.items()), "-b", bootstrap)
 
 
+def stored(bucket, topic):
+    """Returns the contents of all files of a topic's tables."""
+    env = {"PYTHONPATH": install.table_readers()}
+    # A sweep may delete a file between the listing and the read.
+    return proc.eventually(lambda: proc.run([sys.executable, "-c", DUMP, bucket, topic], env=env))
+
+
 def alter(bootstrap, topic, config):
     chronik("topic", "alter", topic, *(f"--set={key}={value}" for key, value in config.items()), "-y", "-b", bootstrap)
 
@@ -95,7 +122,10 @@ class Reader:
         servers.defer(self.kill)
 
     def __call__(self, catalog, method, topic, *arguments):
-        pickle.dump((tuple(catalog), method, (table_name(topic), *arguments)), self.process.stdin)
+        return self.ask(catalog, method, table_name(topic), *arguments)
+
+    def ask(self, catalog, method, *arguments):
+        pickle.dump((tuple(catalog), method, arguments), self.process.stdin)
         self.process.stdin.flush()
         assert self.process.stdout.peek(1), f"{self.name} has ended:\n{self.log.read_text()[-3000:]}"
         error, answer = pickle.load(self.process.stdout)

@@ -1,28 +1,29 @@
 """A database, Debezium, Chronik, DuckDB: after random changes of rows and columns, the table equals the database's.
 
-One connector writes Avro and another Connect's JSON, each to three partitions, and a broker is killed in each step.
-Where the events do not tell what a step has done, the table must warn, and be equal after the guide's remedy.
+The connectors have the settings of docs/use/debezium.md. One writes Avro and the other Connect's JSON, each to three
+partitions, and a broker is killed in each step. A step that the records do not tell of is followed by the guide's remedy.
 """
+
+import re
 
 import pytest
 
 from faults.connect_worker import BROKER_PROPERTIES, SECONDS_MAX, put_connector, start_worker
 from harness import client, install, proc
-from harness.asserts import assert_same
 from harness.registry import Registry
 from mirror import sites
-from tables import tabling
+from product.test_table_tools import await_table, commands, recreate
 from tables.databases import MARKED_ROWS, MariaDb, Postgres
 from tables.tabling import UPSERT, Catalog, Reader, ReaderFailed
 from tiered import tiering
 
 pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.chronik_only]
-TABLE = UPSERT | {"chronik.table.unwrap": "debezium", "chronik.table.interval.ms": 1000}
+GUIDE = install.ROOT / "docs/use/debezium.md"
+TABLE = UPSERT | {"chronik.table.interval.ms": 1000}
 CHANGES = 100
-DETERMINED = ["truncate", "update_keys", "add_column", "drop_column", "widen_columns", "widen_key"]
-UNDETERMINED = ["rename_column", "add_default", "rename_key"]
-# These steps span partitions. If a commit of the table falls between their events, it warns.
-RACES = {"update_keys": {"unavailable values"}, "widen_key": {"key order", "unavailable values"}}
+REMEDIES = {"update_keys": None, "add_column": None, "drop_column": None, "widen_columns": None,
+            "rename_column": "take_snapshot", "add_default": "take_snapshot",
+            "truncate": "reload", "widen_key": "reload", "rename_key": "reload"}
 
 
 class Pipeline:
@@ -32,20 +33,22 @@ class Pipeline:
         urls = [node.with_registry().registry for node in self.cluster.nodes.values()]
         self.catalog = Catalog.of(self.cluster.start().nodes[1])
         proc.eventually(lambda: Registry(urls[0]).ask("PUT", "/config", {"compatibility": "NONE"}))
+        self.run = commands(self.cluster)
         libs, avro = install.jars("debezium"), install.jars("avro-converter")
         self.worker = start_worker(servers, self.cluster, f"{install.java_classes('AvroConverter', avro)}:{avro}/*",
                                    {"plugin.path": libs.parent})
         self.connect("avro", {"": "AvroConverter", ".urls": ",".join(urls)})
-        self.connect("json", {"": "org.apache.kafka.connect.json.JsonConverter", ".replace.null.with.default": "false"})
+        self.connect("json", {"": "org.apache.kafka.connect.json.JsonConverter"})
 
     def connect(self, name, converter):
         schema = self.database.SCHEMA
         self.topics.append(sites.create_topic(self.cluster, f"{name}.{schema}.orders", 3, TABLE))
         for other in (f"{name}.{schema}.signals", f"{name}-history"):
             sites.create_topic(self.cluster, other, 1, {"retention.ms": -1})
-        put_connector(self.worker, name, self.database.connector(name, self.cluster.bootstrap) | {
+        settings = dict(re.findall(r"(?m)^([\w.]+)=(.*)", GUIDE.read_text()))
+        put_connector(self.worker, name, settings | self.database.connector(name, self.cluster.bootstrap) | {
             "database.hostname": "127.0.0.1", "database.port": self.database.port, "topic.prefix": name,
-            "skipped.operations": "none", "signal.data.collection": f"{schema}.signals",
+            "signal.data.collection": f"{schema}.signals",
             **{f"{part}.converter{key}": value for part in ("key", "value") for key, value in converter.items()}})
 
     def wait_current(self):
@@ -69,8 +72,13 @@ class Pipeline:
             assert not wrong, f"{topic}: {wrong}"
         return len(wanted)
 
-    def warnings(self):
-        return [set(self.catalog.warnings(topic)) for topic in self.topics]
+    def declare(self):
+        """Gives the table of JSON the columns that it lacks, also in its earlier rows."""
+        self.run(f"table declare {self.topics[1]}")
+        self.recreate(self.topics[1])
+
+    def recreate(self, topic):
+        self.run(f"table drop {recreate(self.run, topic)} --yes")
 
     def take_snapshot(self):
         def has_only_new_rows(topic):
@@ -85,17 +93,10 @@ class Pipeline:
                                timeout=SECONDS_MAX, every=1)
         self.wait_current()
 
-    def refresh(self):
-        self.take_snapshot()
+    def reload(self):
         for topic in self.topics:
-            sites.command(self.cluster, "table", "rebuild", topic)
-
-    def load_anew(self):
-        for topic in self.topics:
-            sites.command(self.cluster, "table", "drop", topic, "--yes")
-            sites.command(self.cluster, "topic", "trim", topic, "--before", "end", "--execute")
-            tabling.alter(self.cluster.bootstrap, topic, TABLE)
-            self.catalog.wait_current(self.cluster.bootstrap, topic)
+            self.run(f"topic trim {topic} --before end --execute")
+            self.recreate(topic)
         self.take_snapshot()
 
 
@@ -104,12 +105,14 @@ def test_the_table_equals_the_databases(servers, rng, dialect):
     database = dialect(servers, rng)
     database.change_rows(3 * CHANGES)
     pipeline = Pipeline(servers, database)
+    pipeline.worker.wait_until("the topic of JSON has records", lambda: any(pipeline.catalog.next_offsets(
+        pipeline.topics[1])), timeout=SECONDS_MAX)
+    pipeline.declare()
     # The first mark may be a part of the initial snapshot, and come before its other rows.
     pipeline.wait_current()
     pipeline.wait_current()
     pipeline.assert_equal()
-    steps = DETERMINED + UNDETERMINED
-    for number, step in enumerate(rng.sample(steps, len(steps))):
+    for number, step in enumerate(rng.sample(list(REMEDIES), len(REMEDIES))):
         database.change_rows(CHANGES)
         getattr(database, step)()
         database.change_rows(CHANGES)
@@ -120,13 +123,12 @@ def test_the_table_equals_the_databases(servers, rng, dialect):
         pipeline.cluster.nodes[number % 3 + 1].restart()
         client.wait_in_sync(pipeline.cluster)
         pipeline.wait_current()
-        warnings = pipeline.warnings()
-        assert all(own if step in UNDETERMINED else own <= RACES.get(step, set()) for own in warnings), (step, warnings)
-        if any("key fields" in own for own in warnings):
-            pipeline.load_anew()
-        elif any(warnings):
-            pipeline.refresh()
-        print(f"{step}: warnings {warnings}, {pipeline.assert_equal()} equal rows", flush=True)
-        proc.eventually(lambda: assert_same([own for own in pipeline.warnings() if own], []))
+        if step not in ("update_keys", "drop_column", "truncate"):
+            pipeline.declare()
+            pipeline.wait_current()
+        if REMEDIES[step]:
+            getattr(pipeline, REMEDIES[step])()
+        print(f"{step}: {pipeline.assert_equal()} equal rows", flush=True)
         for topic in pipeline.topics:
-            sites.command(pipeline.cluster, "table", "verify", topic)
+            await_table(pipeline.run, topic, warnings=[], badRecords=0)
+            pipeline.run(f"table verify {topic}")

@@ -160,9 +160,9 @@ def test_retention_waits_while_the_store_is_down(servers):
 def test_a_stuck_table_does_not_defeat_a_rule_on_retention(servers):
     rule = {"chronik.topic.rules": "short: retention.ms<=1000"}
     node = servers.broker(tiering.folder(servers) | tiering.BROKER | rule).with_registry().start()
-    stuck = APPEND | {"retention.ms": 500, "chronik.table.bad.records": "stop"}
+    stuck = APPEND | {"retention.ms": 500, "chronik.table.bad.records": "stop", "chronik.table.value": "string"}
     topic = client.create_topic(node.bootstrap, "stuck", config=stuck)
-    client.produce(node.bootstrap, topic, [{"value": '{"not JSON'}])
+    client.produce(node.bootstrap, topic, [{"value": b"\xff"}])
     proc.wait_until("retention goes on", lambda: tiering.offset(node.bootstrap, topic, tiering.EARLIEST) == 1)
 
 
@@ -332,7 +332,7 @@ def test_a_location_from_the_catalog_does_not_reach_another_table(servers):
     fill(node.bootstrap, "mine")
     proc.eventually(lambda: assert_contains(chronik("table", "list", "-b", node.bootstrap), "not in the table's"))
     move(own)
-    proc.eventually(lambda: chronik("table", "rebuild", "mine", "-b", node.bootstrap))
+    catalog.wait_current(node.bootstrap, "mine")
     reader = Reader(servers, "PyIceberg")
     for topic in "mine", "theirs":
         assert_equal(reader, catalog, topic, rows.expected(node.bootstrap, topic))

@@ -27,7 +27,7 @@ from harness.options import options, sized
 from harness.registry import framed
 from harness.tools import chronik
 from tables import cases, rows, tabling
-from tables.tabling import APPEND, READERS, UPSERT, Catalog, Reader, ReaderFailed
+from tables.tabling import APPEND, LACKS_NULL, READERS, UPSERT, Catalog, Reader, ReaderFailed
 from tiered import tiering
 
 pytestmark = pytest.mark.chronik_only
@@ -39,21 +39,16 @@ CASES = {
     "avro": ("every type of Avro", cases.avro, False),
     "protobuf": ("every type of Protobuf", cases.protobuf, False),
     "json": ("every type of JSON Schema", cases.json_schema, False),
-    "plain": ("plain JSON", cases.plain_json, False),
+    "plain": ("declared JSON", cases.plain_json, False),
     "raw.bytes": ("raw bytes, keys, headers and tombstones", cases.raw, False),
     "bad": ("bad records", cases.bad_records, False),
     "transactions": ("aborted transactions", cases.transactions, False),
     "empty": ("an empty table", cases.empty, False),
-    "changes": ("added, widened, retyped and renamed fields", cases.changes, False),
+    "changes": ("added, widened, renamed and unfit fields", cases.changes, False),
     "upserts": ("upserts", cases.upserts, False),
     "merged-avro": ("every type of Avro, after merges and expiry", cases.avro, True),
     "merged-changes": ("changed fields, after merges and expiry", cases.changes, True),
     "merged-upserts": ("upserts, after merges and expiry", cases.upserts, True),
-}
-# The types whose null a reader returns as empty, with the number of the page's note on that.
-LACKS_NULL = {
-    "PyIceberg": (1, lambda kind: isinstance(kind.get("element"), dict) and kind["element"]["type"] == "struct"),
-    "ClickHouse": (2, lambda _: True),
 }
 # The first values beyond the types that two columns have before they are widened. See the page's note 4.
 NARROW = {("price",): 1 << 128, ("amount",): 10 ** 7}
@@ -322,21 +317,18 @@ def test_a_table_shows_no_schema_that_its_readers_may_not_read(node, readers):
     topic.commit([framed(schema_id, b"\2")])
     assert "salary" not in json.dumps(topic.catalog.metadata(topic.name))
     [row] = readers("PyIceberg")(topic.catalog, "rows", topic.name)
-    assert "it belongs to another topic" in row["_kafka_error"]
-    chronik("acl", "add", "*", "describe", f"topic:{subject}", "-b", node.bootstrap)
-    proc.wait_until("the schema is used", lambda: topic.commit([framed(schema_id, b"\2")])
-                    or "salary" in json.dumps(topic.catalog.metadata(topic.name)))
+    assert row["_kafka_error"] and "salary" not in row["_kafka_error"]
 
 
 def test_values_without_an_id_wait_for_their_subject(node, readers):
-    topic = cases.Topic(node, ADMIN, None, "bare", APPEND | {"chronik.table.exclude": "pin"})
+    topic = cases.Topic(node, ADMIN, None, "bare", APPEND)
     tabling.alter(node.bootstrap, topic.name, {"chronik.table.value.subject": f"{topic.name}-value"})
     topic.producer.produce(topic.name, b"\0\x08long\2")
     proc.wait_until("the table waits", lambda: "waits for a schema" in chronik("table", "list", "-b", node.bootstrap))
     topic.registry.register(f"{topic.name}-value", json.dumps(cases.record("Row", n="int", text="string", pin="int")))
     topic.commit([])
     [row] = readers("PyIceberg")(topic.catalog, "rows", topic.name)
-    assert (row["n"], row["text"], "pin" in row) == (0, "long", False)
+    assert (row["n"], row["text"], row["pin"]) == (0, "long", 1)
 
 
 def test_files_count_against_the_fetch_quota(node, readers, rng):

@@ -1,9 +1,8 @@
-"""What leaves a table stays gone, and nothing else goes: erasure, deadlines, retention, rebuilds and deleted topics."""
+"""What leaves a table stays gone, and nothing else goes: erasure, secrets, retention, new tables, deleted topics."""
 
 import base64
 import json
 import re
-import sys
 import time
 import urllib.error
 import urllib.request
@@ -13,25 +12,14 @@ import pytest
 from harness import client, install, proc
 from harness.asserts import assert_contains
 from harness.brokers import AUTHORIZER
-from product.test_table_tools import await_table, commands, with_store
-from tables.tabling import APPEND, UPSERT, Catalog, Reader, create
+from harness.registry import Registry, framed, long
+from product.test_table_tools import await_table, commands, recreate, with_store
+from tables import cases
+from tables.tabling import APPEND, UPSERT, Catalog, Reader, create, stored
 
 pytestmark = pytest.mark.chronik_only
+GUIDE = install.ROOT / "docs/use/tables.md"
 BRIEF = {"chronik.table.snapshot.retention.ms": 0}
-# Prints every file of a folder as it is, and again as it is decoded.
-DUMP = """
-import pathlib, sys, pyarrow.parquet
-from pyiceberg.avro.file import AvroFile
-from pyiceberg.io.pyarrow import PyArrowFileIO
-for path in pathlib.Path(sys.argv[1]).rglob("*.*"):
-    print(path.read_bytes())
-    if path.suffix == ".parquet":
-        print(pyarrow.parquet.ParquetFile(path).read().to_pylist())
-    if path.suffix == ".avro":
-        with AvroFile(PyArrowFileIO().new_input(str(path))) as entries:
-            print([[dict(part) if hasattr(part, "items") else part for part in getattr(field, "_data", [field])]
-                   for entry in entries for field in entry._data])
-"""
 
 
 @pytest.fixture(scope="module")
@@ -45,9 +33,13 @@ def broker(module_servers, bucket):
 
 
 @pytest.fixture(scope="module")
-def query(module_servers, broker):
-    reader = Reader(module_servers, "DuckDB")
-    return lambda topic, column: sorted(row[column] for row in reader(Catalog.of(broker), "rows", topic))
+def duckdb(module_servers):
+    return Reader(module_servers, "DuckDB")
+
+
+@pytest.fixture(scope="module")
+def query(duckdb, broker):
+    return lambda topic, column: sorted(row[column] for row in duckdb(Catalog.of(broker), "rows", topic))
 
 
 @pytest.fixture
@@ -61,86 +53,83 @@ def send(broker, topic, values, **more):
     Catalog.of(broker).wait_current(broker.bootstrap, topic)
 
 
-def advice(said):
-    return re.search("`chronik ([^`]*)`", said)[1]
+def test_no_object_has_an_erased_value_and_no_new_table_brings_it_back(broker, bucket, run, duckdb, query):
+    create(broker.bootstrap, "orders", APPEND | {"chronik.table.columns": "id long, item string"})
+    items = ["jam", "plum cake", "rye bread", "oat milk"]
+    send(broker, "orders", {f"key-{at}": {"id": at, "item": item} for at, item in enumerate(items)})
+    send(broker, "orders", {"extra": {"id": 8, "gift": "jam"}})
+    client.produce(broker.bootstrap, "orders", [{"value": framed(999_999, b"jam")}])
+    await_table(run, "orders", rows=6)
+    assert_contains(run("table erase orders --where item=jam --yes", expect="failure"), "--offsets")
+    assert_contains(run("table rebuild orders", expect="failure"), "table recreate")
+    [row] = duckdb.ask(Catalog.of(broker), "query", re.search(r"(?s)```sql\n(.*?)```", GUIDE.read_text())[1])
+    [offsets] = row.values()
+    assert_contains(run(f"table erase orders --offsets {offsets}", expect="failure"), "erases 3 rows", "--yes")
+    assert_contains(run(f"table erase orders --offsets {offsets} --yes"), "erased 3 rows", "which go by", "Not touched")
+    assert query("orders", "id") == [1, 2, 3]
+    assert "'jam'" in stored(bucket, "orders")
 
-
-def stored(bucket, topic):
-    [folder] = bucket.glob(f"**/tables/{topic}-*")
-    env = {"PYTHONPATH": install.table_readers()}
-    # A sweep may delete a file between the listing and the read.
-    return proc.eventually(lambda: proc.run([sys.executable, "-c", DUMP, folder], env=env))
-
-
-def test_no_object_has_an_erased_value_and_no_rebuild_brings_it_back(broker, bucket, run, query):
-    create(broker.bootstrap, "people", APPEND)
-    names = ["ada@example", "bob@example", "cyd@example", "zoe@example"]
-    send(broker, "people", {f"key-{name}": {"id": at, "to": [{"mail": name}]} for at, name in enumerate(names)})
-    send(broker, "people", {"odd": {"id": 9, "to": "ada@example"}})
-    assert_contains(run("table erase people --where to.male=q --yes", expect="failure"), "no column to.male")
-    assert_contains(run("table erase people --where id=q --yes", expect="failure"), "has the type long")
-    assert_contains(run("table erase people --where id=0", expect="failure"), "erases 1 row", "--yes")
-    assert_contains(run("table erase people --where id=0 --key key-bob@example --yes"), "erased 0 rows")
-    said = run("table erase people --where to.mail=ada@example --yes")
-    assert_contains(said, "erased 1 row", "which go by", "1 other row")
-    assert "Erased from" not in said
-    assert_contains(run(f"{advice(said)} --yes"), "erased 1 row", "Erased from the table", "Not touched")
-    assert query("people", "id") == [1, 2, 3]
-    assert "ada@example" in stored(bucket, "people")
-
-    run("topic alter people --set chronik.table.snapshot.retention.ms=0")
-    assert_contains(run("table erase people --key key-zoe@example --yes --wait"), "gone from all files")
-    left = stored(bucket, "people")
-    assert [name for name in names if name in left] == names[1:3]
-    state = await_table(run, "people", rows=2)
+    run("topic alter orders --set chronik.table.snapshot.retention.ms=0")
+    former = recreate(run, "orders", "--columns 'id double, item string'")
+    await_table(run, "orders", rows=3, lag=0)
+    assert_contains(run("table erase orders --key key-3 --yes --wait"), "gone from all files")
+    assert query("orders", "id") == query(former, "id") == [1, 2]
+    proc.wait_until("no file has them", lambda: not re.search(r"\bjam\b|oat milk", stored(bucket, "orders")))
+    assert "rye bread" in stored(bucket, "orders")
+    state = await_table(run, "orders", rows=2)
     assert state["erasureGoneMs"] <= state["erasureDeadlineMs"]
-    assert_contains(run("table rebuild people"), "2 rows, 0 of them")
-    assert_contains(run("table verify people"), "0 differences")
+    assert_contains(run("table verify orders"), "0 differences")
+    run(f"table drop {former} --yes")
+    recreate(run, "orders")
+    await_table(run, "orders", rows=2, lag=0)
 
 
-def test_an_erasure_finds_an_identity_wherever_a_table_keeps_it_and_nobody_else(broker, run, query):
-    ann, bob = {"id": 7, "mail": "ann"}, {"id": 17, "mail": "bob7"}
-    create(broker.bootstrap, "guests", APPEND | {"chronik.table.unwrap": "debezium"})
-    send(broker, "guests", {"a": {"op": "c", "after": bob, "ts_ms": 7}, "b": {"op": "d", "before": ann}, "c": ann})
-    run("topic delete guests --execute")
-    create(broker.bootstrap, "guests", APPEND)
-    send(broker, "guests", {"a": bob, "b": [ann], "c": json.dumps(ann), "d": {"id": "7"}, "e": {"id": "A7"}})
-    assert "raw values" in Catalog.of(broker).warnings("guests")
-    run("topic alter guests --set chronik.table=off")
-    await_table(run, "guests", state="off")
-    client.produce(broker.bootstrap, "guests", [{"value": json.dumps(ann)}])
-    assert_contains(run("table erase guests --where id=7 --yes", expect="failure"),
-                    "guests: erased 3 rows", ": erased 2 rows", "switch it on")
-    run("topic alter guests --set chronik.table=append")
-    for value in ["7", "A7"]:
-        assert_contains(run(f"table erase guests --where id={value} --yes"), "guests: erased 1 row", "Erased from")
-    assert query("guests", "id") == [17]
+def test_a_closed_table_stores_nothing_that_is_not_declared(broker, bucket, run, query):
+    run("topic create logins -c chronik.table.interval.ms=100")
+    run("table declare logins --closed --columns 'name string, age long, place struct<city: string>'")
+    schema = json.dumps(cases.record("Login", name="string", hunter2="string"))
+    own, foreign = (Registry(broker.registry).register(subject, text) for subject, text in (
+        ("logins-value", schema), ("others-value", schema.replace("Login", "Other"))))
+    avro = long(3) + b"eve" + long(7) + b"hunter2"
+    values = ['{"name": "ann", "password": "hunter2", "hunter2": 1, "place": {"city": "Bonn", "pin": "hunter2"}}',
+              '{"name": "bob", "age": "hunter2"}', '{"name": {"password": "hunter2"}}', '{"name": "hunter2', "hunter2",
+              '["hunter2"]', framed(own, avro), framed(own, avro + b"hunter2"), framed(foreign, avro)]
+    client.produce(broker.bootstrap, "logins",
+                   [{"key": "hunter2", "value": value, "headers": {"hunter2": "hunter2"}} for value in values])
+    Catalog.of(broker).wait_current(broker.bootstrap, "logins")
+    assert query("logins", "_kafka_offset") == list(range(len(values)))
+    left = stored(bucket, "logins") + run("table describe logins") + run("table verify logins", expect=None)
+    assert_contains(left, "'ann'", "'bob'", "'eve'", "'Bonn'")
+    assert "hunter2" not in left + broker.output()
 
 
-def test_an_erasure_does_not_guess_at_json_in_a_string(broker, run):
-    create(broker.bootstrap, "notes", APPEND)
-    send(broker, "notes", {"a": {"to": json.dumps([{"first": "ann", "last": "x"}, {"first": "bob", "last": "y"}])}})
-    assert_contains(run("table erase notes --where to.first=ann --where to.last=y --yes", expect="failure"),
-                    "could match different items")
-    assert_contains(run("table erase notes --where to=ann --yes"), "erased 0 rows", "offset 0 of partition 0")
+def test_a_declaration_adds_columns_and_changes_no_type(broker, run, duckdb):
+    def rows():
+        found = duckdb(Catalog.of(broker), "rows", "skus", ["_kafka_offset", "sku", "note", "_kafka_extra"])
+        return sorted(tuple(row.values()) for row in found)
 
-
-def test_a_rebuild_keeps_the_columns_and_asks_about_each_difference(broker, run, query):
-    create(broker.bootstrap, "skus", APPEND)
-    send(broker, "skus", {"a": {"sku": "A-1", "user_id": "ann", "pin": 1},
-                          "b": {"user.id": "u-17", "sku": 4711, "user_id": "bob"}})
-    run("table rebuild skus")
-    assert_contains(run("table rebuild skus --retype sku", expect="failure"),
-                    "sku becomes long", "values of sku that turn null: at least 1", "--yes")
-    assert_contains(run("table rebuild skus --retype sku=text", expect="failure"), "text is not one of")
-    run("topic alter skus --set chronik.table.exclude=pin")
-    assert_contains(run("table rebuild skus --dry-run"), "column pin goes")
-    assert_contains(run("table rebuild skus --yes"), "column pin goes")
-    assert (query("skus", "sku"), query("skus", "user_id")) == (["4711", "A-1"], ["ann", "bob"])
+    run("topic create skus -c chronik.table.interval.ms=100")
+    client.produce(broker.bootstrap, "skus", [{"value": '{"sku": 1}'}])
+    assert re.search(r"sku +long", run("table declare skus --dry-run"))
+    assert "skus" not in run("table list")
+    run("table declare skus")
+    send(broker, "skus", {"a": {"sku": "A-1", "note": "new"}})
+    assert_contains(run("table describe skus"), "_kafka_extra", "table declare")
+    run("table declare skus")
+    send(broker, "skus", {"a": {"sku": 2, "note": "newer"}})
+    found = rows()
+    assert [row[1:3] for row in found] == [(1, None), (None, None), (2, "newer")]
+    assert json.loads(found[1][3]) == {"sku": "A-1", "note": "new"}
+    run("topic alter skus --set 'chronik.table.columns=sku string, note string'")
+    proc.eventually(lambda: assert_contains(await_table(run, "skus")["problem"] or "", "sku", "table recreate"))
+    recreate(run, "skus")
+    await_table(run, "skus", rows=3, problem=None)
+    assert rows()[1] == (1, "A-1", "new", None)
 
 
 def test_a_deleted_key_leaves_the_files_within_the_compaction_lag(broker, bucket, run):
-    config = UPSERT | BRIEF | {"cleanup.policy": "compact", "max.compaction.lag.ms": 1000}
+    config = UPSERT | BRIEF | {"cleanup.policy": "compact", "max.compaction.lag.ms": 1000,
+                               "chronik.table.columns": "street string"}
     create(broker.bootstrap, "homes", config)
     send(broker, "homes", {f"tenant-{at}": {"street": f"street-{at}"} for at in range(10)})
     send(broker, "homes", {"tenant-0": None})
@@ -154,28 +143,19 @@ def test_a_deleted_key_leaves_the_files_within_the_compaction_lag(broker, bucket
     assert_contains(run("table erase homes --key tenant-1 --yes", expect="failure"), "produce a tombstone")
 
 
-@pytest.mark.parametrize("mode", [APPEND, UPSERT], ids=["append", "upsert"])
-def test_a_rebuild_changes_a_type_and_keeps_what_the_topic_has_lost(broker, run, query, mode):
-    topic = client.create_topic(broker.bootstrap, "codes", config=mode)
-    send(broker, topic, {"a": {"code": 1}, "b": {"code": 2}})
-    send(broker, topic, {"c": {"code": "C3"}})
-    send(broker, topic, {"b": {"code": "B2"}})
-    run(f"topic trim {topic} --before 3 --partition 0 --execute")
-    assert_contains(run("doctor", expect=None), f"{topic}: queries may differ", "table rebuild")
-    run(f"{advice(run(f'table verify {topic}', expect='failure'))} --yes")
-    send(broker, topic, {"d": {"code": "D4"}})
-    assert query(topic, "code") == ["1", *(["2"] if mode is APPEND else []), "B2", "C3", "D4"]
-    await_table(run, topic, warnings=[])
-    assert_contains(run(f"table verify {topic}"), "not shown to be right", "not checked")
-
-
 def test_expired_rows_stay_gone_and_expire_without_their_topic(broker, run):
     create(broker.bootstrap, "visits", APPEND | BRIEF | {"chronik.table.retention.ms": 3_600_000})
     send(broker, "visits", {"a": {"page": 1}}, timestamp=1000)
     await_table(run, "visits", rows=0)
     run("topic alter visits --set chronik.table.retention.ms=-1")
-    assert_contains(run("table rebuild visits"), "0 rows")
-    run("topic alter visits --set chronik.table.retention.ms=1")
+    former = recreate(run, "visits")
+    Catalog.of(broker).wait_current(broker.bootstrap, "visits")
+    await_table(run, "visits", rows=0)
+    run(f"table drop {former} --yes")
+    send(broker, "visits", {"a": {"page": 1}}, timestamp=2000)
+    shorten = "topic alter visits --set chronik.table.retention.ms=1"
+    assert_contains(run(shorten, expect="failure"), "--yes")
+    run(f"{shorten} --yes")
     send(broker, "visits", {"b": {"page": 2}}, timestamp=int(time.time() * 1000) + 2000)
     run("topic delete visits")
     await_table(run, "visits", state="topic deleted", rows=0, snapshots=1)
