@@ -37,7 +37,7 @@ fn metadata(metadata: &Metadata) {
         metadata.apply(&[Update::RemoveSnapshots(expired.into_iter().collect())], Some("file"), NOW).encode();
     for mode in [TableMode::Append, TableMode::Upsert] {
         if let Ok(table) = Table::new(metadata.clone(), mode) {
-            let _ = table.stage(Change::default());
+            let _ = table.prepare(Change::default(), NOW, 0);
         }
     }
 }
@@ -51,6 +51,7 @@ fn manifests(bytes: &[u8]) {
     table.manifests.push(Arc::new(manifest));
     let _ = table.sums();
     if table.deletes().is_ok() {
-        let _ = table.stage(table.emptied());
+        let removed = table.entries().map(|entry| entry.file.path.clone()).collect();
+        let _ = table.prepare(Change { removed, ..Change::default() }, NOW, 0);
     }
 }

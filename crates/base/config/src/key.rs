@@ -189,6 +189,8 @@ pub enum Valid {
     TopicRules,
     /// The entries of [`ClientRacks`](crate::ClientRacks).
     ClientRacks,
+    /// A [`Declaration`](crate::Declaration).
+    Columns,
 }
 
 /// Chronik's level of support for a key.

@@ -17,6 +17,7 @@ mod client_racks;
 mod concern;
 mod connect;
 mod coordinator;
+mod declaration;
 mod describe;
 mod error;
 mod finding;
@@ -66,6 +67,7 @@ pub use client_racks::ClientRacks;
 pub use concern::{Concern, concern, outdated};
 pub use connect::ConnectConfig;
 pub use coordinator::CoordinatorConfig;
+pub use declaration::{ColumnType, Declaration};
 pub use describe::{
     Described, Source, Synonym, describe_broker, describe_client_metrics, describe_cluster, describe_group,
     describe_new_topic, describe_topic,

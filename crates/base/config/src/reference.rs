@@ -93,6 +93,7 @@ pub fn valid_values(valid: Valid) -> String {
         Valid::ThrottledReplicas => "`*`, or list of partition:broker".to_owned(),
         Valid::ShareOffsetReset => "latest, earliest, by_duration:PnDTnHnMn.nS".to_owned(),
         Valid::ClientRacks => "`NETWORK=RACK,...`".to_owned(),
+        Valid::Columns => "`NAME TYPE, ...`".to_owned(),
         Valid::TopicRules => "`NAME: CONDITION ...; ...`".to_owned(),
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::setting::{FileReader, Reader, key, settings};
 use crate::stored::{Stored, TableOrigin};
-use crate::{ConfigError, Lookup, Secret};
+use crate::{ConfigError, Declaration, Lookup, Secret};
 
 /// What a table has a row for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub enum TableMode {
 pub enum Decoding {
     Binary,
     String,
-    /// By the schema that they name. Objects of JSON need none, and anything else stays binary.
+    /// By the schema that they name, or else as plain JSON by the table's columns.
     Schema,
 }
 
@@ -74,10 +74,16 @@ settings! { Reader, Topic;
         pub interval_ms: u64 = "chronik.table.interval.ms",
         pub value: Decoding = Decoding::named(&read.get::<String>(key!(Topic, "chronik.table.value"))),
         pub value_subject: Option<Arc<str>> = "chronik.table.value.subject",
-        /// The paths of the fields that are left out.
-        pub excluded: Vec<String> = "chronik.table.exclude",
+        /// See [`TableConfig::declaration`].
+        pub columns: String = "chronik.table.columns",
+        pub is_closed: bool = "chronik.table.closed",
+        /// The paths of the fields that Chronik 1.0 has left out.
+        pub excluded: Vec<String> = (read.overrides.get(TableConfig::EXCLUDE).unwrap_or_default().split(','))
+            .map(|path| path.trim().to_owned())
+            .filter(|path| !path.is_empty())
+            .collect(),
         pub key: Decoding = Decoding::named(&read.get::<String>(key!(Topic, "chronik.table.key"))),
-        pub unwraps_debezium: bool = read.get::<String>(key!(Topic, "chronik.table.unwrap")) == "debezium",
+        pub unwraps_debezium: bool = read.overrides.get(TableConfig::UNWRAP).map(str::trim) == Some("debezium"),
         pub bad_records: BadRecords = match read.get::<String>(key!(Topic, "chronik.table.bad.records")).as_str() {
             "skip" => BadRecords::Skip,
             "stop" => BadRecords::Stop,
@@ -92,6 +98,24 @@ settings! { Reader, Topic;
 }
 
 impl TableConfig {
+    pub const COLUMNS: &str = "chronik.table.columns";
+    pub const CLOSED: &str = "chronik.table.closed";
+    pub const RETENTION: &str = "chronik.table.retention.ms";
+    /// The keys that only a topic of Chronik 1.0 has.
+    pub const EXCLUDE: &str = "chronik.table.exclude";
+    pub const UNWRAP: &str = "chronik.table.unwrap";
+
+    /// # Errors
+    /// A newer release has written it.
+    pub fn declaration(&self) -> Result<Declaration, String> {
+        Declaration::parse(&self.columns)
+    }
+
+    /// Whether a table with these settings stores none of the fields at these paths.
+    pub fn leaves_out(&self, paths: &[String]) -> bool {
+        paths.iter().all(|path| self.is_closed && self.declaration().is_ok_and(|own| !own.may_store(path)))
+    }
+
     /// Resolves the settings of a topic with these overrides. None has a default at the broker.
     pub fn resolve(overrides: &dyn Lookup) -> TableConfig {
         TableConfig::read(&Reader { overrides, layers: &crate::Layers::none() })

@@ -164,6 +164,9 @@ impl Key {
             Valid::ThrottledReplicas => self.check_throttled(value),
             Valid::ShareOffsetReset => self.check_offset_reset(&value.to_string()),
             Valid::ClientRacks => super::ClientRacks::parse(value.elements()).map(drop),
+            Valid::Columns => super::Declaration::parse(&value.to_string())
+                .map(drop)
+                .map_err(|reason| self.invalid(&value.to_string(), &reason)),
             Valid::TopicRules => super::TopicPolicy::parse(&value.to_string()).map(drop),
         }
     }

@@ -87,6 +87,14 @@ const HINTS: &[(&str, &str)] = &[
         "table create|enable|alter",
         "a table is a setting of a topic: `chronik topic alter TOPIC --set chronik.table=append`",
     ),
+    (
+        "table rebuild",
+        "`chronik table recreate TOPIC` makes a new table from the topic, and keeps the old one",
+    ),
+    (
+        "table --where",
+        "find the rows' _kafka_partition and _kafka_offset with a query, and erase them with --offsets",
+    ),
     ("table query|select|sql", "`chronik table describe TOPIC` shows how to query a table"),
     (
         "schedule create",

@@ -127,20 +127,23 @@ crate::call::calls! {
     PreviewTable { topic: String, id: String } -> table::Preview,
         versions 0.., by Leader, needs [Read on Topic(topic)], Reads;
 
+    /// Returns a table's columns as a declaration, and how many rows have values beyond them.
+    DescribeTableColumns { topic: String, id: String } -> table::Columns,
+        versions 0.., by Leader, needs [Read on Topic(topic)], Reads;
+
     /// Has its committer compare a table with its topic. While that is running there is no answer: call again, with the
     /// same random `ticket`.
     CompareTable { topic: String, id: String, ticket: u64 } -> Option<table::Verdict>,
         versions 0.., by Leader, needs [Read on Topic(topic)], Reads;
 
     /// Removes rows from an append table for good. It is called again like CompareTable.
-    EraseFromTable { topic: String, id: String, ticket: u64, selection: table::Selection } -> Option<table::Erased>,
+    EraseRows { topic: String, id: String, ticket: u64, selection: table::Selection } -> Option<table::Erased>,
         versions 0.., by Leader, needs [Read on Topic(topic), Delete on Topic(topic)],
-        Changes (id, ticket, columns = selection.columns(), is_dry_run = selection.is_dry_run);
+        Changes (id, ticket, has_key = selection.key.is_some(), is_dry_run = selection.is_dry_run);
 
-    /// Writes a table anew from its topic. It is called again like CompareTable.
-    RewriteTable { topic: String, id: String, ticket: u64, rewrite: table::Rewrite } -> Option<table::Rebuilt>,
-        versions 0.., by Leader, needs [Read on Topic(topic), AlterConfigs on Topic(topic)],
-        Changes (id, ticket, is_dry_run = rewrite.is_dry_run);
+    /// Gives a topic a new table in place of the one with this id, which stays readable under another name.
+    RecreateTable { topic: String, id: String } -> (),
+        versions 0.., by Leader, needs [Read on Topic(topic), AlterConfigs on Topic(topic)], Changes (id);
 
     /// Has its committer delete a table that is switched off. The table is listed until its files are gone.
     DropTable { topic: String, id: String } -> (),

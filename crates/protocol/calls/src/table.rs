@@ -1,6 +1,7 @@
 //! The calls about tables (docs/design/tables.md). Only a table's committer answers for it.
 
-use chronik_types::{SortedMap, TopicId};
+use bytes::Bytes;
+use chronik_types::TopicId;
 
 /// The namespace of all tables in the built-in catalog.
 pub const NAMESPACE: &str = "kafka";
@@ -22,6 +23,7 @@ crate::field::messages! {
         /// The port of the built-in catalog on the broker that answers, if it has one.
         pub port: Option<u16>,
         pub location: String,
+        /// 0 for a table that a new one has replaced, while its topic exists.
         pub interval_ms: u64,
         /// By partition: the table reflects the records below this offset.
         pub next_offsets: Vec<i64>,
@@ -50,50 +52,35 @@ crate::field::messages! {
         pub gone_ms: Option<i64>,
     }
 
-    /// The rows that [`crate::EraseFromTable`] removes.
+    /// The rows that [`crate::EraseRows`] removes.
     #[derive(Default)]
     pub struct Selection {
-        /// A row must have all of these: a column, with dots between the names of nested fields, and its value as text.
-        pub conditions: Vec<(String, String)>,
+        /// The rows with these bytes as their key, and those at these partitions and offsets.
+        pub key: Option<Bytes>,
+        pub offsets: Vec<(i32, i64)>,
         /// Only count the rows.
         pub is_dry_run: bool,
     }
 
-    /// The result of [`crate::EraseFromTable`].
+    /// The result of [`crate::EraseRows`].
     #[derive(Default)]
     pub struct Erased {
         pub rows: u64,
-        /// The rows that stay because they have no value for a condition, or it is not decoded.
-        pub undecoded: u64,
-        /// The partitions and offsets of the first of those whose bytes contain the values.
-        pub suspects: Vec<(i32, i64)>,
-        /// Why no column can have one of the values.
-        pub misfit: Option<String>,
+        /// The other rows whose keys are not text, if a key was given.
+        pub binary_keys: u64,
         /// By partition, the table's next offset and the topic's high watermark, or `i64::MAX` if that is unknown.
         pub offsets: Vec<(i64, i64)>,
         /// The number of tables that topics of this name have, or have left behind.
         pub tables: usize,
     }
 
-    /// What [`crate::RewriteTable`] may change.
+    /// The result of [`crate::DescribeTableColumns`].
     #[derive(Default)]
-    pub struct Rewrite {
-        /// The columns that get another type, each as `PATTERN` or `PATTERN=TYPE`.
-        pub retyped: Vec<String>,
-        /// The subjects of the differences that do not keep the table from being replaced; `None` is all.
-        pub accepted: Option<Vec<String>>,
-        pub is_dry_run: bool,
-    }
-
-    /// The result of [`crate::RewriteTable`].
-    #[derive(Default)]
-    pub struct Rebuilt {
-        pub rows: u64,
-        /// Those of them that were taken from the old files, since the topic no longer has their records.
-        pub kept_rows: u64,
-        /// How the new table differs from the old one, by subject.
-        pub differences: SortedMap<String, String>,
-        pub is_replaced: bool,
+    pub struct Columns {
+        /// The columns of the values, as `chronik.table.columns` would declare them.
+        pub declaration: String,
+        /// How many rows were written with `_kafka_extra`.
+        pub extra_rows: u64,
     }
 
     /// The result of [`crate::PreviewTable`].
@@ -111,7 +98,7 @@ crate::field::messages! {
         Active = 0,
         /// Its topic has `chronik.table=off`. It stays readable.
         Off = 1,
-        /// Its topic is deleted. It stays readable.
+        /// Its topic is deleted, or a new table has replaced it. It stays readable.
         Orphaned = 2,
         Dropping = 3,
     }
@@ -163,9 +150,9 @@ pub fn folder(topic: &str, id: TopicId) -> String {
     format!("{FOLDER}{topic:.200}-{}", id.0.simple())
 }
 
-impl Selection {
-    /// Returns the columns of the conditions. Their values are what is to be erased, so no log may have them.
-    pub(crate) fn columns(&self) -> Vec<&str> {
-        self.conditions.iter().map(|(column, _)| column.as_str()).collect()
+impl Status {
+    /// Whether its topic has got a new table in its place.
+    pub fn is_replaced(&self) -> bool {
+        self.state == State::Orphaned && self.interval_ms == 0
     }
 }

@@ -272,13 +272,9 @@ faults! {
     SweepUndecidedFiles,
     /// An upsert table looks for the row that a record replaces only among those of the same commit.
     KeepReplacedRows,
-    /// An upsert table takes Debezium's placeholder for the value of its column.
-    KeepPlaceholders,
-    /// An upsert table compares the bytes of keys, and not what they encode.
-    CompareKeyBytes,
     /// A merge of a table's files ignores their position deletes.
     MergeWithoutDeletes,
-    /// A table's column of decimals keeps its scale when a later schema has a larger one, and its values are cut.
+    /// A table's column of decimals takes a value with more places than its scale, and cuts it.
     KeepColumnScale,
     /// A table's committer does not check what it reads from the store against its checksums.
     TrustTableFiles,

@@ -11,8 +11,8 @@ use crate::json::Json;
 /// The years 1 to 9999, in microseconds and in days since 1970. Some readers fail on any other.
 pub const MICROS: Range<i64> = -62_135_596_800_000_000..253_402_300_800_000_000;
 pub const DAYS: Range<i64> = -719_162..2_932_897;
-/// The first type of a decimal whose values each have their own scale. Its column is widened as they need.
-pub const ANY_DECIMAL: Primitive = Primitive::Decimal { precision: 18, scale: 6 };
+/// The type of a decimal whose values each have their own scale, unless its table declares another.
+pub const ANY_DECIMAL: Primitive = Primitive::Decimal { precision: 38, scale: 6 };
 
 /// The most nodes of a shape.
 const NODES_MAX: usize = 4000;
@@ -60,12 +60,6 @@ pub enum Node {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Field {
     pub name: String,
-    /// What identifies a Protobuf field whatever its name is: `MESSAGE#NUMBER`.
-    pub number: Option<String>,
-    /// The former names of an Avro field.
-    pub aliases: Vec<String>,
-    /// Whether it has a default, or is never null. Only Avro and Connect tell.
-    pub is_filled: bool,
     pub node: NodeId,
 }
 
@@ -134,7 +128,7 @@ pub struct TooWide;
 
 impl Field {
     pub fn new(name: &str, node: NodeId) -> Field {
-        Field { name: name.to_owned(), number: None, aliases: Vec::new(), is_filled: false, node }
+        Field { name: name.to_owned(), node }
     }
 }
 
@@ -153,8 +147,7 @@ impl Shape {
 
     /// Counts the names of a field, which are copied for each use of its type.
     pub(crate) fn field(&mut self, field: Field) -> Result<Field, TooWide> {
-        let names = [&field.name].into_iter().chain(&field.number).chain(&field.aliases);
-        self.name_bytes += names.map(|name| size_of::<String>() + name.len()).sum::<usize>();
+        self.name_bytes += size_of::<String>() + field.name.len();
         if self.name_bytes > NAME_BYTES_MAX { Err(TooWide) } else { Ok(field) }
     }
 

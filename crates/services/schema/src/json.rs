@@ -13,8 +13,6 @@ pub const DEPTH_MAX: usize = 200;
 const VALUES_MAX: usize = 1_000_000;
 const TOO_DEEP: &str = "nested more than 200 levels deep";
 const TOO_MANY: &str = "more than 1000000 values";
-/// How often a text may be parsed out of a string of another. Printing it back doubles its backslashes each time.
-const TEXTS_MAX: usize = 4;
 /// How many bytes of a string with escapes are copied at a time.
 const STRING_BLOCK: usize = 500;
 
@@ -43,48 +41,6 @@ pub struct SyntaxError {
     pub column: usize,
 }
 
-/// What surrounds a value. A text that is found in a string continues these counts, so that the limits on depth and
-/// size hold for all of them together.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Nesting {
-    depth: usize,
-    values: usize,
-    texts: usize,
-}
-
-/// A text is beyond a limit of the parser, so it is unknown whether it is JSON.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TooNested;
-
-impl Nesting {
-    /// Returns what surrounds the items or members of this value.
-    #[must_use]
-    pub fn deeper(self) -> Nesting {
-        Nesting { depth: self.depth + 1, ..self }
-    }
-
-    /// Parses a string that is at this place. Returns its value and what surrounds that, or `None` if it is not JSON.
-    ///
-    /// # Errors
-    /// Together with what surrounds it, the text is too deep or has too many values. Or it is large, and itself in a
-    /// string: each level keeps a copy of it.
-    pub fn parse(self, text: &str) -> Result<Option<(Json, Nesting)>, TooNested> {
-        const INNER_BYTES_MAX: usize = 4 << 20;
-        if self.texts > 0 && text.len() > INNER_BYTES_MAX {
-            return Err(TooNested);
-        }
-        let mut parser = Parser { text, values: self.values, ..Parser::default() };
-        match parser.value(self.depth) {
-            Err(SyntaxError { problem: TOO_DEEP | TOO_MANY, .. }) => Err(TooNested),
-            Ok(value) if parser.peek() == Ok(None) => {
-                let inner = Nesting { values: parser.values, texts: self.texts + 1, ..self };
-                if inner.texts > TEXTS_MAX { Err(TooNested) } else { Ok(Some((value, inner))) }
-            }
-            _ => Ok(None),
-        }
-    }
-}
-
 /// What a parser accepts beyond RFC 8259.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Leniency {
@@ -95,8 +51,7 @@ pub struct Leniency {
 }
 
 impl Json {
-    /// Parses one value as RFC 8259 defines it. Of members with the same name, the last value counts. Code that walks
-    /// a value and parses its strings must use [`Nesting::parse`] instead.
+    /// Parses one value as RFC 8259 defines it. Of members with the same name, the last value counts.
     ///
     /// # Errors
     /// The text is not exactly one JSON value, or is nested too deeply.

@@ -12,7 +12,7 @@ use chronik_table::table::Table;
 use chronik_types::permit::{Deletion, Extent, Reason};
 use chronik_types::{SortedSet, TopicId};
 
-use crate::create::{CLUSTER_ID, ID};
+use crate::create::{CLUSTER_ID, ID, succession};
 use crate::{Entry, Failure, Tables};
 
 impl Tables {
@@ -33,7 +33,16 @@ impl Tables {
         newer.retain(|object| {
             names::version(&object.key) > Some(known) && (!has_own || folder_of(object) == own)
         });
-        newer.sort_by_key(|object| (names::version(&object.key), object.modified));
+        // A replaced table has its folder beside that of its successor.
+        let others = self.catalog.entries();
+        let taken: SortedSet<_> =
+            others.iter().filter_map(|other| self.files.key(&other.location).ok()).collect();
+        newer.retain(|object| {
+            has_own || !taken.contains(folder_of(object)) && succession(folder_of(object)) >= succession(&own)
+        });
+        newer.sort_by_key(|object| {
+            (succession(folder_of(object)), names::version(&object.key), object.modified)
+        });
         while let Some(object) = newer.pop() {
             let folder = folder_of(object);
             // A deposed committer may have left files in the folder of a dropped table, but no secret.
@@ -127,7 +136,7 @@ impl Tables {
 }
 
 /// Returns the key of the folder of the table that has this file of metadata.
-fn folder_of(object: &Object) -> &str {
+pub(crate) fn folder_of(object: &Object) -> &str {
     object.key.rsplit_once("/metadata/").map_or("", |(folder, _)| folder)
 }
 

@@ -7,12 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_broker_core::calls::{Caller, Handlers};
-use chronik_calls::table::Status;
+use chronik_calls::table::{Columns, Status};
 use chronik_calls::{
-    CompareTable, DescribeTables, DropTable, EraseFromTable, PreviewTable, Refusal, RewriteTable,
+    CompareTable, DescribeTableColumns, DescribeTables, DropTable, EraseRows, PreviewTable, RecreateTable,
+    Refusal,
 };
 use chronik_metadata::acl::CLUSTER_NAME;
 use chronik_runtime::wait::{unless, until};
+use chronik_table::progress::Progress;
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::{ErrorCode, TopicId};
 use futures_util::future::join_all;
@@ -24,13 +26,13 @@ use crate::{Entry, Failure, Tables, committer_id, config_of};
 /// How long a call waits for long work before it has the client ask again. Even a client with a short timeout must get
 /// that answer, or it takes the broker for hung.
 const WORK_WAIT: Duration = Duration::from_secs(1);
-/// How long a call waits for the committer to decide on a drop.
-const DROP_WAIT: Duration = Duration::from_secs(10);
+/// How long a call waits for the committer to drop or replace a table.
+const DECISION_WAIT: Duration = Duration::from_secs(10);
 /// How long a listing waits for the ends of the topics, before it uses those that it knows.
 const LAG_WAIT: Duration = Duration::from_millis(500);
-/// The bounds on a rebuild's request, which is kept while it waits.
-const RETYPED_MAX: usize = 64;
-const REWRITE_BYTES_MAX: usize = 64 << 10;
+/// The bounds on an erasure's request, which is kept while it waits.
+const OFFSETS_MAX: usize = 10_000;
+const KEY_BYTES_MAX: usize = 64 << 10;
 
 pub(crate) fn add_handlers(service: &Arc<Tables>, handlers: &mut Handlers) {
     handlers.add(service, |tables, caller, DescribeTables { topic }| async move {
@@ -40,29 +42,33 @@ pub(crate) fn add_handlers(service: &Arc<Tables>, handlers: &mut Handlers) {
         let handle = tables.committer_of(&*caller, &id, &topic)?;
         tables.preview(&handle).await.map_err(|failure| refusal(&failure))
     });
+    handlers.add(service, |tables, caller, DescribeTableColumns { topic, id }| async move {
+        let table = tables.committer_of(&*caller, &id, &topic)?.state.lock().table.clone();
+        let table = table.ok_or_else(|| refusal(&Failure::NotLoaded))?;
+        let extra_rows = Progress::of(&table.metadata.properties).unwrap_or_default().extra_rows;
+        Ok(Columns { declaration: table.columns.declaration().to_string(), extra_rows })
+    });
     handlers.add(service, |tables, caller, CompareTable { topic, id, ticket }| async move {
         let answer = tables.committer_of(&*caller, &id, &topic)?.ask(ticket, Work::Verify).await?;
         Ok(if let Some(Answer::Verified(verdict)) = answer { Some(verdict) } else { None })
     });
-    handlers.add(service, |tables, caller, EraseFromTable { topic, id, ticket, selection }| async move {
-        chronik_table::filter::check_size(&selection.conditions).map_err(|error| refusal(&error.into()))?;
+    handlers.add(service, |tables, caller, EraseRows { topic, id, ticket, selection }| async move {
+        if selection.offsets.len() > OFFSETS_MAX
+            || selection.key.as_ref().is_some_and(|key| key.len() > KEY_BYTES_MAX)
+        {
+            let message = format!("give at most {OFFSETS_MAX} offsets at a time, or a key of at most 64 KiB");
+            return Err(Refusal::new(ErrorCode::InvalidRequest, message));
+        }
         let answer = tables.committer_of(&*caller, &id, &topic)?.ask(ticket, Work::Erase(selection)).await?;
         Ok(if let Some(Answer::Erased(erased)) = answer { Some(erased) } else { None })
     });
-    handlers.add(service, |tables, caller, RewriteTable { topic, id, ticket, rewrite }| async move {
-        let texts = rewrite.retyped.iter().chain(rewrite.accepted.iter().flatten());
-        let bytes: usize = texts.map(|text| size_of::<String>() + text.len()).sum();
-        if rewrite.retyped.len() > RETYPED_MAX || bytes > REWRITE_BYTES_MAX {
-            return Err(Refusal::new(
-                ErrorCode::InvalidRequest,
-                "too many changes are named; use a pattern, or --yes",
-            ));
+    handlers.add(service, |tables, caller, RecreateTable { topic, id }| async move {
+        // The answer to an earlier attempt may have been lost.
+        if tables.find(&id).is_some_and(|entry| *entry.topic == *topic && entry.replaced_in.is_some()) {
+            return Ok(());
         }
         let handle = tables.committer_of(&*caller, &id, &topic)?;
-        // The client may just have changed the table's settings through another broker.
-        tables.cluster.current_image().await?;
-        let answer = handle.ask(ticket, Work::Rebuild(rewrite)).await?;
-        Ok(if let Some(Answer::Rebuilt(rebuilt)) = answer { Some(rebuilt) } else { None })
+        tables.recreate_table(&handle, &id).await
     });
     handlers.add(service, |tables, caller, DropTable { topic, id }| async move {
         let handle = tables.committer_of(&*caller, &id, &topic)?;
@@ -72,10 +78,10 @@ pub(crate) fn add_handlers(service: &Arc<Tables>, handlers: &mut Handlers) {
 
 fn refusal(failure: &Failure) -> Refusal {
     let code = match failure {
-        Failure::Filter(_)
-        | Failure::Retype(_)
-        | Failure::NotAppend
+        Failure::NotAppend
         | Failure::NotActive
+        | Failure::NoKeys
+        | Failure::Excluded(_)
         | Failure::OtherMode(_) => ErrorCode::InvalidRequest,
         _ => ErrorCode::KafkaStorageError,
     };
@@ -97,10 +103,11 @@ impl Handle {
 impl Tables {
     /// Whether a table's topic is deleted, so that rights on the topic's name are not enough.
     pub fn is_orphaned(&self, entry: &Entry) -> bool {
-        self.cluster.image().state.topic(entry.topic_id()).is_none()
+        self.cluster.image().state.topic(entry.source_id()).is_none()
     }
 
     fn is_visible(&self, caller: &dyn Caller, topic_id: TopicId) -> bool {
+        let topic_id = self.catalog.entry(topic_id).map_or(topic_id, |entry| entry.source_id());
         self.cluster.image().state.topic(topic_id).is_some()
             || caller.may(Operation::Alter, ResourceType::Cluster, CLUSTER_NAME)
     }
@@ -139,11 +146,52 @@ impl Tables {
                 format!("{} would get a new table at once: first set its chronik.table to off", handle.topic);
             return Err(Refusal::new(ErrorCode::PolicyViolation, message));
         }
+        if self
+            .catalog
+            .entries()
+            .iter()
+            .any(|other| other.predecessor.as_deref() == Some(id) && !other.is_dropping)
+        {
+            let message =
+                "the new table has yet to take over which rows were erased; try again once it has begun";
+            return Err(Refusal::new(ErrorCode::InvalidRequest, message));
+        }
         handle.state.lock().drop_requested = Some(id.to_owned());
+        self.await_decision(handle, id, |entry| entry.is_dropping).await
+    }
+
+    /// Has a table replaced, and waits until that is decided.
+    async fn recreate_table(&self, handle: &Handle, id: &str) -> Result<(), Refusal> {
+        // The client may just have changed the table's settings through another broker.
+        if let Some(node) = self.cluster.current_image().await?.state.nodes_below(2).next() {
+            let message = format!("node {node} knows no replaced tables; first upgrade it");
+            return Err(Refusal::new(ErrorCode::InvalidRequest, message));
+        }
+        let config = self.active_config(handle).ok_or_else(|| refusal(&Failure::NotActive))?;
+        let mut excluded = self.find(id).and_then(|entry| entry.stop.clone()).unwrap_or_default().excluded;
+        excluded.extend(config.excluded.iter().cloned());
+        excluded.sort_unstable();
+        excluded.dedup();
+        if !config.leaves_out(&excluded) {
+            return Err(refusal(&Failure::Excluded(excluded.join(", "))));
+        }
+        handle.state.lock().recreate_requested = config.mode.map(|mode| (id.to_owned(), mode));
+        let decided = self.await_decision(handle, id, |entry| entry.replaced_in.is_some()).await;
+        // It must not happen later, under settings that were not checked.
+        handle.state.lock().recreate_requested = None;
+        decided
+    }
+
+    async fn await_decision(
+        &self,
+        handle: &Handle,
+        id: &str,
+        is_decided: fn(&Entry) -> bool,
+    ) -> Result<(), Refusal> {
         handle.woken.notify();
-        let is_decided = || self.find(id).is_none_or(|entry| entry.is_dropping).then_some(());
+        let check = || self.find(id).is_none_or(|entry| is_decided(&entry)).then_some(());
         let decided =
-            unless(until(|| self.catalog.advanced.next(), is_decided), self.env().sleep(DROP_WAIT)).await;
+            unless(until(|| self.catalog.advanced.next(), check), self.env().sleep(DECISION_WAIT)).await;
         Ok(decided.ok_or(ErrorCode::RequestTimedOut)?)
     }
 }

@@ -1,5 +1,5 @@
 //! The built-in catalog: the compacted topic `__tables`, which has a record of JSON for each table, under the id of its
-//! topic. Every broker follows all of it.
+//! topic, or under its own once a new table has replaced it. Every broker follows all of it.
 //!
 //! Only the leader of a partition appends to it, fenced by its epoch. For a table of this catalog that append is the
 //! commit, so the store needs no conditional write.
@@ -20,6 +20,7 @@ use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
 use chronik_replica::partition::{AppendOptions, Fence, Partition};
 use chronik_runtime::wait::{Changes, unless, until};
 use chronik_table::maintenance::Policy;
+use chronik_table::stop::Stop;
 use chronik_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, SortedMap, SortedSet, TopicId};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -31,18 +32,24 @@ const READ: Read = Read { bytes_max: 1 << 20, wait: Duration::from_secs(5), is_c
 /// How long an append may take until it is committed, and again until it is read back.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The version of an [`Entry`]'s format. It rises when older brokers must not ignore, or drop, a member.
-const FORMAT: u32 = 0;
+/// The newest version of an [`Entry`]'s format. It rises when older brokers must not ignore, or drop, a member. Only
+/// the tables that Chronik 1.0 would write wrongly have it, and the others keep 0.
+pub(crate) const FORMAT: u32 = 1;
 
 /// A table's record in `__tables`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Entry {
-    pub(crate) format: Format,
+    pub(crate) format: u32,
     /// 32 hexadecimal digits.
     pub id: String,
     pub topic: String,
+    /// The key of the record, and of the table's committer.
     pub(crate) topic_id: String,
+    /// The id of its topic, if a new table has replaced it. The key is then its own id, which no topic has.
+    pub(crate) replaced_in: Option<String>,
+    /// The id of the table that it replaces, until it has inherited what that has removed.
+    pub(crate) predecessor: Option<String>,
     pub(crate) mode: String,
     /// The creation time, raised if necessary above that of every earlier table with the same name.
     pub(crate) created_ms: i64,
@@ -62,18 +69,7 @@ pub struct Entry {
     /// As the topic has it, or had it when it was deleted.
     pub(crate) policy: Policy,
     pub(crate) erasure: Option<Erasure>,
-    /// Whether the topic is being read from its start, so that retention and compaction must keep all of it.
-    pub(crate) is_rebuilding: bool,
-}
-
-/// The version in an entry. That of a new entry is [`FORMAT`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Format(u32);
-
-impl Default for Format {
-    fn default() -> Format {
-        Format(FORMAT)
-    }
+    pub(crate) stop: Option<Stop>,
 }
 
 /// Where a table is in an outside catalog.
@@ -124,6 +120,17 @@ impl Entry {
         TopicId(Uuid::try_parse(&self.topic_id).unwrap_or_default())
     }
 
+    /// Returns the id of the topic whose records it has.
+    pub(crate) fn source_id(&self) -> TopicId {
+        TopicId(Uuid::try_parse(self.replaced_in.as_ref().unwrap_or(&self.topic_id)).unwrap_or_default())
+    }
+
+    /// Returns the entry that it has once a new table has taken its place.
+    pub(crate) fn replaced(&self) -> Entry {
+        let outside = self.outside.clone().map(|own| Outside { name: Some(self.suffixed_name()), ..own });
+        Entry { topic_id: self.id.clone(), replaced_in: Some(self.topic_id.clone()), outside, ..self.clone() }
+    }
+
     /// Returns the name that the table has once a newer table has taken its topic's name.
     pub(crate) fn suffixed_name(&self) -> String {
         format!("{}__{:.8}", table_name(&self.topic), self.id)
@@ -154,7 +161,7 @@ impl Catalog {
         entries.sort_by_key(|entry| entry.created_ms);
         // Only a topic of exactly the same name takes a table's name: another may be somebody else's.
         let mut holders = SortedMap::new();
-        for entry in &entries {
+        for entry in entries.iter().filter(|entry| entry.replaced_in.is_none()) {
             let holder = holders.entry(table_name(&entry.topic)).or_insert(entry);
             if holder.topic == entry.topic {
                 *holder = entry;
@@ -163,7 +170,13 @@ impl Catalog {
         let name = |entry: &Entry| {
             let plain = table_name(&entry.topic);
             let own = entry.outside.as_ref().and_then(|outside| outside.name.clone());
-            own.unwrap_or_else(|| if holders[&plain].id == entry.id { plain } else { entry.suffixed_name() })
+            own.unwrap_or_else(|| {
+                if holders.get(&plain).is_some_and(|holder| holder.id == entry.id) {
+                    plain
+                } else {
+                    entry.suffixed_name()
+                }
+            })
         };
         entries.iter().map(|entry| (name(entry), Arc::clone(entry))).collect()
     }
@@ -315,18 +328,34 @@ impl Tables {
         topic_id: TopicId,
         entry: Option<&Entry>,
     ) -> Result<(), Failure> {
-        assert!(
-            entry.is_none_or(|entry| entry.topic_id() == topic_id),
-            "an entry is stored under its topic's id"
-        );
-        if self.catalog.state.lock().partitions.iter().any(|one| one.newer.contains(&topic_id)) {
-            return Err(Failure::NewerEntry);
-        }
+        self.store_entries(leadership, &[(topic_id, entry)]).await
+    }
+
+    /// As [`Tables::store_entry`], for all of several entries or none.
+    pub(crate) async fn store_entries(
+        &self,
+        leadership: Leadership,
+        entries: &[(TopicId, Option<&Entry>)],
+    ) -> Result<(), Failure> {
         let timestamp = self.env().now();
-        let key = topic_id.0.simple().to_string();
-        let value = entry.map(|entry| serde_json::to_vec(entry).expect("it has no maps"));
         let mut batch = BatchBuilder::new(Compression::None);
-        batch.push(NewRecord { timestamp, key: Some(key.as_bytes()), value: value.as_deref(), headers: &[] });
+        for (topic_id, entry) in entries {
+            assert!(
+                entry.is_none_or(|entry| entry.topic_id() == *topic_id),
+                "an entry is stored under its key"
+            );
+            if self.catalog.state.lock().partitions.iter().any(|one| one.newer.contains(topic_id)) {
+                return Err(Failure::NewerEntry);
+            }
+            let key = topic_id.0.simple().to_string();
+            let value = entry.map(|entry| serde_json::to_vec(entry).expect("it has no maps"));
+            batch.push(NewRecord {
+                timestamp,
+                key: Some(key.as_bytes()),
+                value: value.as_deref(),
+                headers: &[],
+            });
+        }
         let fence = Some(Fence { epoch: leadership.epoch, end: None });
         let options = AppendOptions { fence, ..AppendOptions::of_client(true) };
         self.led(leadership)?
@@ -344,6 +373,28 @@ mod tests {
     fn a_newer_entry_is_recognized_whatever_its_members() {
         let own = serde_json::to_vec(&Entry::default()).unwrap();
         assert!(own.starts_with(br#"{"format":0,"#) && !is_newer(&own));
-        assert!(is_newer(br#"{"id":7,"format":1}"#));
+        assert!(is_newer(br#"{"id":7,"format":2}"#));
+    }
+
+    #[test]
+    fn a_replaced_table_keeps_its_topic_and_gives_up_its_key_and_its_name() {
+        let entry = |digit: &str, created_ms| Entry {
+            id: digit.repeat(32),
+            topic: "a.b".to_owned(),
+            topic_id: "f".repeat(32),
+            created_ms,
+            ..Entry::default()
+        };
+        let (old, new) = (entry("1", 1).replaced(), entry("2", 2));
+        assert!(old.source_id() == new.topic_id() && old.topic_id() != new.topic_id());
+        let names = |entries: &[&Entry]| {
+            let catalog = Catalog::default();
+            catalog.reset(None, 1);
+            let all = entries.iter().map(|entry| (entry.topic_id(), Arc::new(Entry::clone(entry))));
+            catalog.state.lock().partitions[0].entries.extend(all);
+            catalog.named().into_iter().map(|(name, _)| name).collect::<Vec<_>>()
+        };
+        assert_eq!(names(&[&old, &new]), ["a_b__11111111", "a_b"]);
+        assert_eq!(names(&[&old]), ["a_b__11111111"]);
     }
 }

@@ -12,19 +12,24 @@ use chronik_calls::table::{Erasure, Totals};
 use chronik_config::{GrantKind, TableConfig, TableMode, Writer};
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::{unless, until};
+use chronik_table::columns::Columns;
 use chronik_table::committer::{Action, Catalog, Event, Input, Job, JobResult, Machine, Partitions};
+use chronik_table::convert::Converter;
 use chronik_table::maintenance::Plan;
 use chronik_table::manifest::Manifest;
 use chronik_table::metadata::Update;
 use chronik_table::progress::Progress;
 use chronik_table::removals::Removals;
+use chronik_table::stop::Stop;
 use chronik_table::table::{Change, Table};
+use chronik_table::upsert::{ROW_KEY, Warning};
 use chronik_table::{maintenance, names};
 use chronik_types::Offset;
 use chronik_types::acl::Operation::Read;
 use chronik_types::permit::{Extent, Reason};
 use tokio::sync::oneshot;
 
+use crate::catalog::FORMAT;
 use crate::outside::Client;
 use crate::requests::{Answer, Work};
 use crate::status::{Handle, Round};
@@ -59,7 +64,6 @@ struct RunningJob {
 /// What a job has done.
 enum Outcome {
     Merged(Change),
-    Abandoned,
     Swept {
         is_erasure_complete: bool,
     },
@@ -89,28 +93,39 @@ impl Task for Handle {
     }
 }
 
-/// Creates or loads the table and commits to it. Returns when a drop is requested, and when it is complete.
+/// Creates or loads the table and commits to it. Returns when it is to be dropped or replaced, and when that is done.
 async fn lead(tables: &Arc<Tables>, handle: &Arc<Handle>, tasks: &Arc<Tasks>) -> Result<(), Failure> {
     tables.await_log_end(handle.leadership).await?;
     let mut entry = match tables.catalog.entry(handle.topic_id) {
         Some(entry) if entry.is_dropping || handle.is_drop_requested(&entry) => {
             return tables.remove(handle, &entry).await;
         }
-        Some(entry) => Entry::clone(&entry),
+        Some(entry) => match handle.successor(&entry) {
+            Some(mode) => tables.recreate(handle, &entry, mode).await?,
+            None => Entry::clone(&entry),
+        },
         None => {
             handle.report(None);
             if tables.active_config(handle).is_none() {
                 handle.monitor.note_progress();
             }
             let wanted = || tables.active_config(handle)?.mode;
-            tables.create_entry(handle, until(|| handle.woken.next(), wanted).await).await?
+            tables.create_entry(handle, until(|| handle.woken.next(), wanted).await, None).await?
         }
     };
+    // This must not wait for the store: the setting that is its cause may be removed at any time.
+    let config = config_of(&tables.cluster.image().state, handle.topic_id);
+    if entry.stop.is_none() {
+        entry.stop = Stop::of(&config, &Columns::default(), &Progress::default(), tables.env().now());
+        if entry.stop.is_some() {
+            tables.store_entry(handle.leadership, handle.topic_id, Some(&entry)).await?;
+        }
+    }
     let is_adopted = Box::pin(tables.adopt_newer(&mut entry)).await?;
     let named = entry.clone();
     let work = async { Committer::load(tables, handle, tasks, entry, is_adopted).await?.run().await };
-    match unless(work, until(|| handle.woken.next(), || handle.is_drop_requested(&named).then_some(()))).await
-    {
+    let is_over = || (handle.is_drop_requested(&named) || handle.successor(&named).is_some()).then_some(());
+    match unless(work, until(|| handle.woken.next(), is_over)).await {
         Some(Err(failure)) => Err(failure),
         None => Ok(()),
     }
@@ -144,7 +159,6 @@ impl<'a> Committer<'a> {
         is_adopted: bool,
     ) -> Result<Committer<'a>, Failure> {
         let table = tables.open(&mut entry).await?;
-        entry.is_rebuilding = false;
         let catalog = if entry.outside.is_some() { Catalog::Outside } else { Catalog::BuiltIn };
         let mut committer = Committer {
             tables,
@@ -165,6 +179,12 @@ impl<'a> Committer<'a> {
             let updates = vec![table.next_version(), Update::Properties(progress.properties())];
             committer.publish(updates, table.manifests.clone()).await?;
         }
+        if let Some(old) = committer.entry.predecessor.as_deref().and_then(|id| tables.find(id))
+            && committer.progress.positions.is_empty()
+        {
+            committer.commit(tables.inherit(&committer.table, &old).await?, None).await?;
+        }
+        committer.entry.predecessor = None;
         committer.store_entry().await?;
         handle.set_table(Some(&committer.table));
         Ok(committer)
@@ -180,7 +200,7 @@ impl<'a> Committer<'a> {
             let is_active = active.is_some();
             let config =
                 active.unwrap_or_else(|| config_of(&tables.cluster.image().state, self.handle.topic_id));
-            self.entry.policy = tables.policy(self.handle.topic_id).unwrap_or(self.entry.policy);
+            self.entry.policy = tables.policy(self.entry.source_id()).unwrap_or(self.entry.policy);
             let input = Input {
                 table: &self.table,
                 config: &config,
@@ -273,6 +293,35 @@ impl<'a> Committer<'a> {
         Ok(())
     }
 
+    /// Commits what the settings do to the table without any record. Returns why it gets no rows, if it gets none.
+    async fn follow_settings(&mut self, config: &TableConfig) -> Result<Option<String>, Failure> {
+        let columns = Arc::clone(&self.table.columns);
+        let mut progress = self.progress.clone();
+        let stop = || Stop::of(config, &columns, &progress, self.tables.env().now());
+        progress.stop = self.entry.stop.clone().or_else(stop);
+        let mut change = Change::default();
+        let mut problem = progress.stop.as_ref().map(Stop::describe);
+        if problem.is_none() {
+            let own = config.clone();
+            let known = Arc::clone(&columns);
+            match self.tables.files.compute(move || Converter::new(&known, own)).await {
+                Ok(converter) => {
+                    progress.note_closed(config.is_closed, &converter);
+                    change.columns =
+                        (*converter.columns() != columns).then(|| Arc::clone(converter.columns()));
+                }
+                Err(why) => problem = Some(Failure::Declaration(why).to_string()),
+            }
+        }
+        if problem.is_none() && (config.is_closed || columns.named(ROW_KEY).is_some()) {
+            self.entry.format = FORMAT;
+        }
+        if change.columns.is_some() || progress != self.progress {
+            self.commit(change, Some(progress)).await?;
+        }
+        Ok(problem)
+    }
+
     /// Adds the topic's new records to the table.
     async fn round(&mut self, config: &TableConfig) -> Result<Round, Failure> {
         let tables = &**self.tables;
@@ -293,7 +342,21 @@ impl<'a> Committer<'a> {
         {
             self.commit(change, Some(progress)).await?;
         }
+        if let Some(problem) = self.follow_settings(config).await? {
+            return Ok(Round { began, is_complete: true, problem: Some(problem) });
+        }
         let mut progress = self.progress.clone();
+        let has_rows = self.table.data_files().next().is_some();
+        match progress.positions.len() {
+            0 => {
+                progress.first_ends =
+                    ends.iter().map(|end| end.as_ref().map_or(i64::MAX, |end| end.0)).collect()
+            }
+            known if known < epochs.len() && has_rows && self.table.mode == TableMode::Upsert => {
+                progress.warn_of(Warning::PartitionsAdded);
+            }
+            _ => {}
+        }
         progress.extend(epochs.len());
         let mut problem = ends.iter().enumerate().find_map(|(at, end)| {
             end.as_ref().err().map(|error| format!("partition {at} cannot be read: {error}"))
@@ -302,11 +365,7 @@ impl<'a> Committer<'a> {
         let due = self.partitions.due(&progress, &epochs, &ends);
         let mut left = Vec::new();
         if !due.is_empty() {
-            let round =
-                tables.ingest(handle, (&self.table, config), &self.cache, (progress, None), due).await?;
-            if self.machine.is_merging() && !round.change.removed.is_empty() {
-                self.abandon_merge();
-            }
+            let round = tables.ingest(handle, (&self.table, config), &self.cache, progress, due).await?;
             if round.progress != self.progress {
                 self.commit(round.change, Some(round.progress)).await?;
             }
@@ -315,13 +374,6 @@ impl<'a> Committer<'a> {
             problem = problem.or(round.problem);
         }
         Ok(Round { began, is_complete: left.is_empty(), problem })
-    }
-
-    /// Ends the running merge without a change: a column has got another type, so its files are replaced anyway.
-    fn abandon_merge(&mut self) {
-        let (sender, result) = oneshot::channel();
-        let _ = sender.send(Ok(Outcome::Abandoned));
-        self.job = Some(RunningJob { tasks: self.tasks.child(), is_requested: false, result });
     }
 
     async fn check_unchanged(&self) -> Result<(), Failure> {
@@ -363,13 +415,9 @@ impl<'a> Committer<'a> {
     async fn start(&mut self, job: Job) -> Result<(), Failure> {
         let work = self.handle.state.lock().requests.first().cloned();
         let work = work.filter(|_| matches!(job, Job::Verify | Job::Edit));
-        let config = self.tables.active_config(self.handle).ok_or(Failure::NotActive);
-        let config = config.and_then(|config| self.check_writable(&config).map(|()| config));
-        self.entry.is_rebuilding = matches!(work, Some(Work::Rebuild(_)));
         self.store_entry().await?;
         let is_requested = work.is_some();
         let tables = Arc::clone(self.tables);
-        let handle = Arc::clone(self.handle);
         let table = Arc::clone(&self.table);
         let entry = self.entry.clone();
         let progress = self.progress.clone();
@@ -394,11 +442,6 @@ impl<'a> Committer<'a> {
                     let (erased, change) = tables.erase((&table, &entry), &selection).await?;
                     Outcome::Answered(Answer::Erased(erased), change)
                 }
-                (_, Some(Work::Rebuild(rewrite))) => {
-                    let (rebuilt, change) =
-                        Box::pin(tables.rebuild(&handle, &table, &config?, (&progress, &rewrite))).await?;
-                    Outcome::Answered(Answer::Rebuilt(rebuilt), change)
-                }
             })
         };
         tasks.spawn(async move { drop(sender.send(Box::pin(run).await)) });
@@ -412,10 +455,8 @@ impl<'a> Committer<'a> {
         let result = (&mut job.result).await.unwrap_or(Err(Failure::JobAborted));
         let is_requested = job.is_requested;
         self.job = None;
-        self.entry.is_rebuilding = false;
         match result {
             Ok(Outcome::Merged(change)) => JobResult::Changed(change),
-            Ok(Outcome::Abandoned) => JobResult::Succeeded,
             Ok(Outcome::Swept { is_erasure_complete }) => {
                 if let Some(erasure) = self.entry.erasure.as_mut().filter(|_| is_erasure_complete) {
                     erasure.gone_ms.get_or_insert(self.tables.env().now().0);
@@ -504,6 +545,7 @@ impl<'a> Committer<'a> {
         let metadata = &self.table.metadata;
         self.entry.next_offsets = self.progress.next_offsets();
         self.entry.width = self.table.columns.width();
+        self.entry.stop = self.entry.stop.take().or_else(|| self.progress.stop.clone());
         self.entry.warnings = self.progress.warnings.values().cloned().collect();
         self.entry.erasure = Removals::of(&metadata.properties)?.erasure.map(|last| Erasure {
             erased_ms: last.erased_ms,

@@ -1,4 +1,4 @@
-//! Creates, loads and drops a table, and copies that of a restored topic.
+//! Creates, loads, replaces and drops a table, and copies that of a restored topic.
 //!
 //! A table's entry is recorded before its first file is written, and removed after its last one is deleted. So no
 //! failure leaves a folder that nothing names.
@@ -20,7 +20,8 @@ use chronik_types::permit::{Extent, Reason};
 use chronik_types::{Offset, PartitionIndex};
 use uuid::Uuid;
 
-use crate::catalog::Outside;
+use crate::adopt::folder_of;
+use crate::catalog::{FORMAT, Outside};
 use crate::outside::Client;
 use crate::status::Handle;
 use crate::{CatalogError, Entry, Failure, Tables, table_name};
@@ -34,9 +35,19 @@ fn is_own(metadata: &Metadata, entry: &Entry) -> bool {
     metadata.properties.get(ID) == Some(&entry.id)
 }
 
+/// Orders the folders of a topic's tables: that of a table which has replaced another comes after that one's.
+pub(crate) fn succession(folder: &str) -> Option<&str> {
+    names::file_name(folder).strip_prefix('r')
+}
+
 impl Tables {
-    /// Records the entry of a new table.
-    pub(crate) async fn create_entry(&self, handle: &Handle, mode: TableMode) -> Result<Entry, Failure> {
+    /// Records the entry of a new table, and in the same commit that it replaces `old`.
+    pub(crate) async fn create_entry(
+        &self,
+        handle: &Handle,
+        mode: TableMode,
+        old: Option<&Entry>,
+    ) -> Result<Entry, Failure> {
         let options = &self.cluster.options;
         let id = uuid::Builder::from_random_bytes(self.env().random().to_be_bytes())
             .into_uuid()
@@ -47,26 +58,74 @@ impl Tables {
             namespace: catalog.namespace.to_string(),
             name: None,
         });
-        let key = format!("{}{}/{id}", self.prefix(), folder(&handle.topic, handle.topic_id));
-        let others = self
-            .catalog
-            .entries()
-            .into_iter()
-            .filter(|other| table_name(&other.topic) == table_name(&handle.topic));
+        let mut others = self.catalog.entries();
+        others.retain(|other| table_name(&other.topic) == table_name(&handle.topic));
+        let created_ms = others.iter().map(|other| other.created_ms + 1).fold(self.env().now().0, i64::max);
+        let has_former = others.iter().any(|other| other.source_id() == handle.topic_id);
+        let own = if has_former { format!("r{created_ms:015}-{id}") } else { id.clone() };
+        let key = format!("{}{}/{own}", self.prefix(), folder(&handle.topic, handle.topic_id));
         let entry = Entry {
+            format: if old.is_some() { FORMAT } else { 0 },
+            // A table that has inherited nothing yet has no rows either.
+            predecessor: old.map(|old| old.predecessor.as_ref().unwrap_or(&old.id).clone()),
             id,
             topic: handle.topic.to_string(),
             topic_id: handle.topic_id.0.simple().to_string(),
             mode: mode.name().to_owned(),
-            created_ms: others.map(|other| other.created_ms + 1).fold(self.env().now().0, i64::max),
+            created_ms,
             location: self.files.url(&key, outside.is_some()),
             outside,
             policy: self.policy(handle.topic_id).unwrap_or_default(),
             ..Entry::default()
         };
-        self.store_entry(handle.leadership, handle.topic_id, Some(&entry)).await?;
+        let old = old.map(Entry::replaced);
+        let all: Vec<_> = old.iter().chain([&entry]).map(|one| (one.topic_id(), Some(one))).collect();
+        self.store_entries(handle.leadership, &all).await?;
         tracing::info!(topic = %handle.topic, location = entry.location, "the topic has got a table");
         Ok(entry)
+    }
+
+    /// Gives a topic a new table, and its old one another name.
+    pub(crate) async fn recreate(
+        &self,
+        handle: &Handle,
+        old: &Entry,
+        mode: TableMode,
+    ) -> Result<Entry, Failure> {
+        handle.fail_requests(&Failure::Replaced);
+        handle.set_table(None);
+        if let Some(outside) = &old.outside {
+            let client = Client::new(self, outside)?;
+            let name = table_name(&old.topic);
+            if client.load(&name).await?.is_some_and(|metadata| is_own(&metadata, old)) {
+                client.rename(&name, &old.suffixed_name()).await?;
+            }
+        }
+        self.create_entry(handle, mode, Some(old)).await
+    }
+
+    /// Returns the first commit of a table that replaces `old`. It names the rows that must not come back.
+    pub(crate) async fn inherit(&self, table: &Table, old: &Entry) -> Result<Change, Failure> {
+        if old.metadata.is_none() && old.outside.is_none() {
+            return Ok(Change::default());
+        }
+        let source = self.open(&mut old.clone()).await?;
+        let mut removals = self.copy_removals(&source, table).await?;
+        let read = Progress::of(&source.metadata.properties).ok_or(Error::Properties)?.next_offsets();
+        let ends = &mut removals.inherited_below;
+        ends.resize(ends.len().max(read.len()), 0);
+        ends.iter_mut().zip(read).for_each(|(end, next)| *end = next.max(*end));
+        Ok(Change { properties: removals.properties(), ..Change::default() })
+    }
+
+    /// Returns what `source` has removed, for the next commit to `table`.
+    async fn copy_removals(&self, source: &Table, table: &Table) -> Result<Removals, Failure> {
+        let mut removals = Removals::of(&source.metadata.properties)?;
+        if removals.erasure.is_some() {
+            let erased = self.files.removed(source).await?.erased;
+            removals.erasure = Some(self.store_erased(table, erased).await?);
+        }
+        Ok(removals)
     }
 
     /// Loads the table of an entry, and first creates it in its catalog if need be. That changes the entry, which the
@@ -106,10 +165,9 @@ impl Tables {
         empty: &Metadata,
     ) -> Result<Metadata, Failure> {
         let client = Client::new(self, &outside)?;
-        let names = outside
-            .name
-            .clone()
-            .map_or_else(|| vec![table_name(&entry.topic), entry.suffixed_name()], |name| vec![name]);
+        let first = outside.name.clone().unwrap_or_else(|| table_name(&entry.topic));
+        // It is renamed before it is replaced.
+        let names = [first, entry.suffixed_name()];
         for name in names {
             let metadata = match client.load(&name).await? {
                 None if outside.name.is_none() => client.create(&name, empty).await?,
@@ -202,12 +260,17 @@ impl Tables {
         config: &TableConfig,
     ) -> Result<Option<(Change, Progress)>, Failure> {
         let Some(TableOrigin(origin)) = &config.origin else { return Ok(None) };
+        if !Removals::of(&table.metadata.properties)?.inherited_below.is_empty() {
+            return Ok(None);
+        }
         let mut objects = self.files.store.list(&format!("{origin}/")).await?;
         objects.retain(|object| names::is_metadata(&object.key));
         // A dropped table may have left files beside its successor. Within a table, names begin with the version.
         let folder = |key: &str| key[..key.len() - names::file_name(key).len()].to_owned();
-        let Some(newest) =
-            objects.iter().max_by_key(|object| object.modified).map(|object| folder(&object.key))
+        let Some(newest) = objects
+            .iter()
+            .max_by_key(|object| (succession(folder_of(object)), object.modified))
+            .map(|object| folder(&object.key))
         else {
             return Ok(None);
         };
@@ -242,12 +305,7 @@ impl Tables {
         let groups: Vec<_> = source.data_files().map(|entry| vec![Arc::clone(entry)]).collect();
         let added = self.rewrite((&source, &source.deletes()?), &groups, table).await.map_err(failed)?;
         tracing::info!(topic = %handle.topic, origin, files = added.len(), "the table of the restored topic is copied");
-        let mut removals = Removals::of(&source.metadata.properties)?;
-        if removals.erasure.is_some() {
-            let erased = self.files.removed(&source).await.map_err(failed)?.erased;
-            removals.erasure = Some(self.store_erased(table, erased).await?);
-        }
-        let properties = removals.properties();
+        let properties = self.copy_removals(&source, table).await.map_err(failed)?.properties();
         Ok(Some((Change { columns: Some(source.columns), added, properties, ..Change::default() }, progress)))
     }
 
@@ -260,5 +318,16 @@ impl Tables {
         let end =
             remote.with(handle.topic_id, index, |segments| segments.restored().map(|one| one.end).max());
         end.map(Option::unwrap_or_default).ok_or(Failure::RemoteSegmentsLoading)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_newest_table_of_a_topic_is_known_by_its_folder() {
+        let folders = ["tables/r-1/fe", "tables/r-1/r000000000000009-ab", "tables/r-1/r000000000000010-12"];
+        assert!(folders.map(succession).is_sorted_by(|one, next| one < next));
     }
 }

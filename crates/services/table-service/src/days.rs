@@ -193,7 +193,9 @@ impl Tables {
             return Ok(survey);
         }
         let config = config_of(&self.cluster.image().state, topic_id);
-        let mut converter = Converter::new(&Arc::new(Columns::initial()), config);
+        let Ok(mut converter) = Converter::new(&Arc::new(Columns::initial()), config) else {
+            return Ok(survey);
+        };
         let mut rows = Rows::default();
         for record in records() {
             check_time()?;

@@ -11,48 +11,55 @@ use chronik_client::route::TopicRef;
 use chronik_client::topic_client::Retry;
 use chronik_config::TableMode;
 use chronik_runtime::owner::Party;
-use chronik_table::filter::{Filter, Match};
+use chronik_table::cell::Cell;
+use chronik_table::columns::{Columns, KEY, OFFSET, PARTITION};
 use chronik_table::manifest::Content;
-use chronik_table::rebuild::Origin;
 use chronik_table::removals::{Erasure, Offsets, Removals};
 use chronik_table::rows::Rows;
 use chronik_table::table::{Change, Table};
 use chronik_types::permit::{Extent, Reason};
+use chronik_types::{Offset, PartitionIndex};
 
 use crate::ingest::SERVICE;
 use crate::output::Output;
-use crate::{Entry, Failure, Tables};
+use crate::{Entry, Failure, Tables, config_of};
 
-/// The most undecoded rows that are named.
-const SUSPECTS_MAX: usize = 10;
 const TIMEOUT: Duration = Duration::from_secs(3);
 
+/// The columns that a search reads.
+const SEARCHED: [&str; 3] = [PARTITION, OFFSET, KEY];
+
 struct Search {
-    filter: Filter,
+    /// Its offsets are sorted.
+    selection: Selection,
+    columns: Arc<Columns>,
     offsets: Offsets,
     erased: Erased,
 }
 
 impl Search {
     fn erases(&mut self, rows: &Rows, row: usize) -> bool {
-        let found = self.filter.test(rows, row);
-        let origin = || Origin::of(&self.filter.columns, rows, row);
-        match found {
-            Match::No => {}
-            Match::Unknown { has_texts } => {
-                self.erased.undecoded += 1;
-                if has_texts && self.erased.suspects.len() < SUSPECTS_MAX {
-                    self.erased.suspects.extend(origin().map(|it| (it.partition.0, it.offset.0)));
-                }
-            }
-            Match::Yes => {
-                self.erased.rows += 1;
-                if let Some(origin) = origin() {
-                    self.offsets.insert(origin.partition, origin.offset);
-                }
+        let cell = |name| self.columns.named(name).map_or(Cell::Null, |column| rows.cell(column, row));
+        let [partition, offset, key] = SEARCHED.map(cell);
+        // A row that another engine has added may have no offset.
+        let place = match (partition, offset) {
+            (Cell::Integer(partition), Cell::Integer(offset)) => Some((partition as i32, offset)),
+            _ => None,
+        };
+        let mut is_selected = place.is_some_and(|place| self.selection.offsets.binary_search(&place).is_ok());
+        if let (Some(wanted), Cell::Binary(key)) = (&self.selection.key, key) {
+            is_selected |= *wanted == key;
+            if !is_selected && !str::from_utf8(&key).is_ok_and(|text| !text.contains(char::is_control)) {
+                self.erased.binary_keys += 1;
             }
         }
-        found == Match::Yes
+        if is_selected {
+            self.erased.rows += 1;
+            if let Some((partition, offset)) = place {
+                self.offsets.insert(PartitionIndex(partition), Offset(offset));
+            }
+        }
+        is_selected
     }
 }
 
@@ -63,13 +70,16 @@ impl Tables {
         (table, entry): (&Table, &Entry),
         selection: &Selection,
     ) -> Result<(Erased, Option<Change>), Failure> {
-        if table.mode != TableMode::Append && !self.is_orphaned(entry) {
+        if table.mode != TableMode::Append && !self.is_orphaned(entry) && entry.replaced_in.is_none() {
             return Err(Failure::NotAppend);
         }
+        let config = config_of(&self.cluster.image().state, entry.topic_id());
+        if selection.key.is_some() && config.is_closed && !config.declaration().is_ok_and(|own| own.keeps_key)
+        {
+            return Err(Failure::NoKeys);
+        }
         let mut removals = Removals::of(&table.metadata.properties)?;
-        let filter = Filter::new(&table.columns, &selection.conditions)?;
         let erased = Erased {
-            misfit: filter.misfit.as_ref().map(ToString::to_string),
             offsets: self.offsets_and_ends(entry).await,
             tables: self
                 .catalog
@@ -79,8 +89,11 @@ impl Tables {
                 .count(),
             ..Erased::default()
         };
-        let mut search = Search { filter, offsets: self.files.removed(table).await?.erased, erased };
-        let columns = Arc::clone(&search.filter.columns);
+        let columns = table.columns.select_named(&SEARCHED);
+        let offsets = self.files.removed(table).await?.erased;
+        let mut search =
+            Search { selection: selection.clone(), columns: Arc::clone(&columns), offsets, erased };
+        search.selection.offsets.sort_unstable();
         let deletes = table.deletes()?;
         let bytes_max = self.rows_bytes_max();
         let _kept = self.cluster.budget.keep(Party::Service(SERVICE), bytes_max);

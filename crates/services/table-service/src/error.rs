@@ -26,18 +26,26 @@ pub enum Failure {
         "an upsert table follows its topic: produce a tombstone for the key, and set max.compaction.lag.ms"
     )]
     NotAppend,
-    #[error("the table is rebuilt from its topic, which must exist and have chronik.table on")]
+    #[error("a new table is filled from the topic, which must exist and have chronik.table on")]
     NotActive,
+    #[error("the table is closed, and has no keys; erase its rows with --offsets")]
+    NoKeys,
+    #[error(
+        "Chronik 1.0 has left fields out of this table, so a new one must be closed, and its columns must not hold \
+         these: {0}; give --closed and --columns"
+    )]
+    Excluded(String),
+    #[error(
+        "chronik.table.columns does not fit the table, since {0}; change that, or make a new table with \
+         `chronik table recreate`"
+    )]
+    Declaration(String),
+    #[error("a new table has replaced it; run this again")]
+    Replaced,
     #[error("the table is not loaded; see `chronik table describe`")]
     NotLoaded,
-    #[error("the topic has lost records meanwhile, so the table stays as it was; rebuild it again")]
-    Interrupted,
     #[error("the table is being dropped")]
     Dropping,
-    #[error(transparent)]
-    Filter(#[from] chronik_table::filter::FilterError),
-    #[error(transparent)]
-    Retype(#[from] chronik_table::convert::RetypeError),
     #[error("cannot read {url}: {source}")]
     File { url: String, source: chronik_table::Error },
     #[error(transparent)]
@@ -56,7 +64,7 @@ pub enum Failure {
     UnknownMode(String),
     #[error("its entry in {TABLES_TOPIC} has a newer format; run the newer Chronik that wrote it")]
     NewerEntry,
-    #[error("the topic still has its {} table; set chronik.table back, or give its rows up with `chronik table drop`", .0.name())]
+    #[error("the topic still has its {} table; set chronik.table back, or run `chronik table recreate` or `drop`", .0.name())]
     OtherMode(TableMode),
     #[error(
         "remote segments are encrypted, but tables cannot be; chronik.tables.unencrypted.enable=true allows that"

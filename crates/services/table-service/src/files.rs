@@ -66,7 +66,6 @@ pub(crate) struct Scan<'a> {
     position: u64,
     /// The positions to leave out, ascending.
     deleted: Arc<[u64]>,
-    is_inverted: bool,
 }
 
 pub(crate) fn unreadable(path: &str) -> impl Fn(chronik_table::Error) -> Failure {
@@ -176,14 +175,14 @@ impl Files {
 
     /// Reads which rows a table has erased, or dropped by retention.
     pub(crate) async fn removed(&self, table: &Table) -> Result<Removed, Failure> {
-        let Removals { expired_until, erasure } = Removals::of(&table.metadata.properties)?;
+        let Removals { expired_until, erasure, inherited_below } = Removals::of(&table.metadata.properties)?;
         let mut erased = Offsets::default();
         if let Some(erasure) = erasure {
             let bytes = self.get(&erasure.offsets).await?;
             erased =
                 self.compute(move || Offsets::decode(&bytes)).await.map_err(unreadable(&erasure.offsets))?;
         }
-        Ok(Removed { erased, expired_until })
+        Ok(Removed { erased, expired_until, inherited_below })
     }
 
     /// Whether a file's checksums are verified. Files of other engines have none.
@@ -328,7 +327,6 @@ impl Files {
                         reader: None,
                         position: 0,
                         deleted: deleted.into(),
-                        is_inverted: false,
                     });
                 }
                 Tail::TooShort(needed) if needed.min(file.size_bytes) > length => {
@@ -387,11 +385,6 @@ impl Files {
 }
 
 impl Scan<'_> {
-    /// Reads only the rows that were to be left out, and only the row groups that have some.
-    pub(crate) fn inverted(self) -> Self {
-        Scan { is_inverted: true, ..self }
-    }
-
     /// Reads a range of the file.
     pub(crate) async fn bytes(&mut self, range: Range<u64>) -> Result<Bytes, Failure> {
         match range.start.checked_sub(self.file.size_bytes - self.tail.len() as u64) {
@@ -412,16 +405,6 @@ impl Scan<'_> {
     /// Adds some rows, until `rows` take `bytes_max`. Returns `false`, and adds none, at the end.
     pub(crate) async fn fill(&mut self, rows: &mut Rows, bytes_max: usize) -> Result<bool, Failure> {
         let path = &self.file.path;
-        let is_inverted = self.is_inverted;
-        while is_inverted && self.reader.is_none() && self.next_group < self.footer.groups() {
-            let end = self.position.saturating_add(self.footer.rows(self.next_group));
-            let wanted = self.deleted.get(self.deleted.partition_point(|one| *one < self.position));
-            if wanted.is_some_and(|wanted| *wanted < end) {
-                break;
-            }
-            self.position = end;
-            self.next_group += 1;
-        }
         let mut reader = match self.reader.take() {
             Some(reader) => reader,
             None if self.next_group < self.footer.groups() => self.open_group().await?,
@@ -440,7 +423,7 @@ impl Scan<'_> {
             let mut ahead = deleted[deleted.partition_point(|one| *one < position)..].iter().peekable();
             let mut keep = || {
                 position += 1;
-                ahead.next_if_eq(&&(position - 1)).is_some() == is_inverted
+                ahead.next_if_eq(&&(position - 1)).is_none()
             };
             let has_more = loop {
                 let count = reader.read(&mut own, &mut keep)?;

@@ -16,10 +16,10 @@ use chronik_replica::partition::Partition;
 use chronik_runtime::wait::unless;
 use chronik_tier::Lineage;
 use chronik_tier::planner::{self, Limits, Local};
-use chronik_types::{Offset, PartitionIndex, SortedMap, SortedSet, TopicId};
+use chronik_types::{Millis, Offset, PartitionIndex, SortedMap, SortedSet, TopicId};
 use parking_lot::Mutex;
 
-use crate::{Tables, config_of};
+use crate::{Entry, Tables, config_of};
 
 /// The least time between two passes.
 const PACE: Duration = Duration::from_millis(500);
@@ -79,11 +79,20 @@ pub(crate) async fn run(tables: Arc<Tables>) -> Result<Infallible, Problem> {
     }
 }
 
+/// Returns the offset from which a table needs a partition; `None` is all of it.
+fn needed_by(entry: &Entry, at: usize, now: Millis) -> Option<Offset> {
+    match &entry.stop {
+        Some(stop) if stop.held_until_ms <= now.0 => Some(Offset(i64::MAX)),
+        _ => entry.next_offsets.get(at).copied().map(Offset),
+    }
+}
+
 /// Moves the arrivals that are still needed from `former` to `kept`. Blocks.
 fn hold_topic(tables: &Tables, policy: &TopicPolicy, topic_id: TopicId, [former, kept]: [&mut Arrivals; 2]) {
     let image = tables.cluster.image();
     let count = image.state.topic(topic_id).map_or(0, |topic| topic.partitions.len());
     let mut bounds = None;
+    let now = tables.cluster.clocks.expiry_time(tables.env());
     let entry = tables.catalog.entry(topic_id).filter(|entry| !entry.is_dropping);
     for at in 0..count {
         let partition = tables.coordinators.replicas.partitions.get(topic_id, PartitionIndex(at as i32));
@@ -95,8 +104,7 @@ fn hold_topic(tables: &Tables, policy: &TopicPolicy, topic_id: TopicId, [former,
         let needed_from = match &entry {
             _ if !topic.has_table => None,
             _ if is_lifted => Some(Offset(i64::MAX)),
-            Some(entry) if entry.is_rebuilding => Some(Offset::ZERO),
-            entry => entry.as_ref().and_then(|entry| entry.next_offsets.get(at)).copied().map(Offset),
+            entry => entry.as_ref().and_then(|entry| needed_by(entry, at, now)),
         };
         let bounds = *bounds.get_or_insert_with(|| {
             policy.retention_bounds(&partition.name.topic, topic, &config_of(&image.state, topic_id))
@@ -156,6 +164,14 @@ fn expired_end(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_stopped_table_holds_its_topic_only_for_a_time() {
+        let entry: Entry =
+            serde_json::from_str(r#"{"next_offsets":[5],"stop":{"held-until-ms":9}}"#).unwrap();
+        let needed = [(0, 8), (1, 8), (0, 9)].map(|(at, now)| needed_by(&entry, at, Millis(now)));
+        assert_eq!(needed, [Some(Offset(5)), None, Some(Offset(i64::MAX))]);
+    }
 
     #[test]
     fn records_count_from_their_arrival() {

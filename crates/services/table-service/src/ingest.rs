@@ -5,7 +5,7 @@
 //! that follows it is read.
 
 use std::collections::VecDeque;
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,18 +20,17 @@ use chronik_records::batch::{Entry, Record};
 use chronik_runtime::budget::Kept;
 use chronik_runtime::env::Env;
 use chronik_runtime::owner::{Owner, Party};
-use chronik_table::changes::{Changes, Held};
-use chronik_table::convert::{self, Converter, Halt};
+use chronik_table::changes::Changes;
+use chronik_table::convert::{self, Converted, Converter, Halt};
 use chronik_table::maintenance::day;
 use chronik_table::manifest::{Content, PartitionValue};
 use chronik_table::progress::{Position, Progress};
-use chronik_table::rebuild::Replay;
+use chronik_table::removals::{Removals, Removed};
 use chronik_table::rows::Rows;
 use chronik_table::table::{Change, Table};
-use chronik_table::upsert::{Warning, placeholders};
+use chronik_table::upsert::Warning;
 use chronik_types::permit::{Deletion, Extent, Reason};
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, Name, Offset, PartitionIndex, SortedMap, TopicId};
-use parking_lot::Mutex;
 
 use crate::output::Output;
 use crate::status::Handle;
@@ -82,6 +81,7 @@ struct Batch {
     kept: Kept,
     bytes_max: usize,
     bad_records: u64,
+    extra_rows: u64,
     records: usize,
     env: Arc<dyn Env>,
     /// The elapsed time at which the round ends.
@@ -92,10 +92,11 @@ struct Batch {
     replay_end: Option<Offset>,
     /// Whether compaction has removed records before the table had them.
     has_holes: bool,
-    /// Whether a row of an append table has one of Debezium's placeholders.
-    has_placeholders: bool,
-    /// Chooses the records of a rebuild.
-    rebuild: Option<Arc<Mutex<Replay>>>,
+    /// How many offsets it has removed from `due_from` on, which is set for the partition that is being read.
+    compacted: u64,
+    due_from: Offset,
+    /// What the tables before this one have removed, while some of that is ahead.
+    removed: Removed,
 }
 
 /// What has become of a leader's answer.
@@ -104,8 +105,6 @@ enum Taken {
     Records,
     /// The partition has another position, which the next fetch has to confirm.
     Jumped,
-    /// The next record waits for the other partitions.
-    Held(Held),
     /// The round deletes the rows of lost records, and the next one reads the partition again.
     Lost,
     /// What keeps the partition from being read.
@@ -117,7 +116,6 @@ enum Pause {
     /// Rows must be written first, or the round is over.
     Full,
     ReplayEnd,
-    Held(Held),
     Halt(Halt),
 }
 
@@ -148,18 +146,18 @@ impl Tables {
         handle: &Handle,
         (table, config): (&Table, &TableConfig),
         cache: &KeyCache,
-        (progress, rebuild): (Progress, Option<Arc<Mutex<Replay>>>),
+        progress: Progress,
         due: VecDeque<(PartitionIndex, Offset)>,
     ) -> Result<Ingested, Failure> {
         let _permit = self.rounds.acquire().await;
         let began = self.cluster.clocks.timestamp(self.env());
         let has_rows = table.data_files().next().is_some();
         let before = progress.positions.clone();
-        let mut ingest = Ingest::new(self, handle, (table, config), progress);
-        if rebuild.is_some() {
-            ingest.batch().converter.begin_replay();
+        let inherited = Removals::of(&table.metadata.properties)?.inherited_below;
+        let mut ingest = Ingest::new(self, handle, (table, config), progress)?;
+        if before.iter().zip(inherited).any(|(position, end)| position.next.0 < end) {
+            ingest.batch().removed = self.files.removed(table).await?;
         }
-        ingest.batch().rebuild = rebuild;
         let left = ingest.read(due).await?;
         while !ingest.batch().rows.is_empty() {
             ingest.flush().await?;
@@ -169,33 +167,28 @@ impl Tables {
         let columns = Arc::clone(batch.converter.columns());
         let mut change = Change { added: output.finish().await?, ..Change::default() };
         progress.bad_records += batch.bad_records;
-        if batch.has_placeholders {
-            progress.warn_of(Warning::Placeholders);
-        }
+        progress.extra_rows += batch.extra_rows;
         progress.warn_of_rows(&batch.converter);
+        let topic = self.cluster.topic_config(&self.cluster.image(), &handle.topic);
         if let Some(changes) = batch.changes.take() {
-            let effects;
-            (effects, progress) = self.files.compute(move || (changes.finish(&mut progress), progress)).await;
-            let retention_ms =
-                self.cluster.topic_config(&self.cluster.image(), &handle.topic).delete_retention_ms;
-            if batch.has_holes && has_rows && progress.upserts.may_miss_tombstones(retention_ms, began) {
-                progress.warn_of(Warning::MissedRecords);
-            }
+            let effects = self.files.compute(move || changes.finish()).await;
             if batch.has_holes
                 && has_rows
-                && progress.upserts.has_caught_up
-                && progress.upserts.has_placeholders
+                && progress.upserts.may_miss_tombstones(topic.delete_retention_ms, began)
             {
-                progress.warn_of_missed_values();
+                progress.warn_of(Warning::MissedRecords);
             }
             if progress.positions != before {
                 progress.upserts.end_round(began, left.is_empty() && problem.is_none());
             }
             let upsert = Upsert { tables: self, table, columns: &columns, cache };
-            change = upsert.apply(change.added, effects, &mut progress).await?;
+            change = upsert.apply(change.added, effects).await?;
+        } else if batch.compacted > 0 && topic.writer != Writer::Mirror {
+            // A mirror never gets what its source has compacted.
+            progress.missed_offsets += batch.compacted;
+            progress.warn_of(Warning::Compacted);
         }
         change.columns = Some(columns);
-        self.retype(table, &mut change).await?;
         Ok(Ingested { change, progress, reached, left, problem })
     }
 
@@ -215,29 +208,31 @@ impl<'a> Ingest<'a> {
         handle: &Handle,
         (table, config): (&Table, &TableConfig),
         progress: Progress,
-    ) -> Ingest<'a> {
-        let has_rows = table.data_files().next().is_some();
+    ) -> Result<Ingest<'a>, Failure> {
         let batch = Batch {
             converter: Converter::new(
                 &table.columns,
                 TableConfig { mode: Some(table.mode), ..config.clone() },
-            ),
+            )
+            .map_err(Failure::Declaration)?,
             rows: SortedMap::new(),
             size_bytes: 0,
             kept: tables.cluster.budget.keep(Party::Service(SERVICE), 0),
             bytes_max: tables.rows_bytes_max(),
             bad_records: 0,
+            extra_rows: 0,
             records: 0,
             env: Arc::clone(&tables.cluster.env),
             deadline: tables.env().elapsed() + ROUND_MAX,
             changes: (table.mode == TableMode::Upsert)
-                .then(|| Changes::new(table.hasher(), config, &progress, has_rows)),
+                .then(|| Changes::new(table.hasher(), progress.positions.len())),
             replay_end: None,
             has_holes: false,
-            has_placeholders: false,
-            rebuild: None,
+            compacted: 0,
+            due_from: Offset::ZERO,
+            removed: Removed::default(),
         };
-        Ingest {
+        Ok(Ingest {
             tables,
             topic: Arc::clone(&handle.topic),
             topic_id: handle.topic_id,
@@ -247,7 +242,7 @@ impl<'a> Ingest<'a> {
             progress,
             reached: Vec::new(),
             problem: None,
-        }
+        })
     }
 
     fn batch(&mut self) -> &mut Batch {
@@ -269,7 +264,6 @@ impl<'a> Ingest<'a> {
         mut ends: VecDeque<(PartitionIndex, Offset)>,
     ) -> Result<Vec<PartitionIndex>, Failure> {
         let mut idle_fetches = 0;
-        let mut held = Vec::new();
         let mut lost = Vec::new();
         while !ends.is_empty() && !self.is_over() {
             idle_fetches += 1;
@@ -289,10 +283,9 @@ impl<'a> Ingest<'a> {
                     idle_fetches = 0;
                 }
                 match taken {
-                    Taken::Records | Taken::Held(_) if self.position(index).next >= end => {
+                    Taken::Records if self.position(index).next >= end => {
                         self.reached.push(index);
                     }
-                    Taken::Held(record) => held.push((record, (index, end))),
                     Taken::Lost => lost.push(index),
                     Taken::Failed(problem) => {
                         self.problem.get_or_insert_with(|| format!("partition {index} {problem}"));
@@ -307,20 +300,6 @@ impl<'a> Ingest<'a> {
                     }
                 }
             }
-            // A partition that has failed may have more records of the keys' present encoding.
-            let has_all = self.problem.is_none() && lost.is_empty();
-            if ends.is_empty()
-                && let Some((earliest, _)) = held.iter().min()
-                && let Some(changes) =
-                    self.batch().changes.as_mut().filter(|it| has_all || !it.has_encoding())
-            {
-                changes.admit(*earliest);
-                ends.extend(held.drain(..).map(|(_, due)| due));
-                idle_fetches = 0;
-            }
-        }
-        if !(ends.is_empty() && lost.is_empty()) {
-            ends.extend(held.into_iter().map(|(_, due)| due));
         }
         Ok(ends.into_iter().map(|(index, _)| index).chain(lost).collect())
     }
@@ -434,6 +413,7 @@ impl<'a> Ingest<'a> {
         let mut position = self.progress.positions[at];
         position.next = fetched.from;
         self.batch().replay_end = self.progress.replay_end(fetched.index);
+        self.batch().due_from = Offset(self.progress.first_ends.get(at).copied().unwrap_or(0));
         let fetched = Arc::new(fetched);
         let mut schemas =
             self.schemas(false).await.unwrap_or_else(|_| Arc::new(|_, _| convert::Lookup::Unknown));
@@ -458,7 +438,6 @@ impl<'a> Ingest<'a> {
                 ControlFlow::Continue(()) | ControlFlow::Break(Pause::ReplayEnd) => {
                     return Ok(Taken::Records);
                 }
-                ControlFlow::Break(Pause::Held(record)) => return Ok(Taken::Held(record)),
                 ControlFlow::Break(Pause::Full) if self.is_over() => return Ok(Taken::Records),
                 ControlFlow::Break(Pause::Full) => self.flush().await?,
                 ControlFlow::Break(Pause::Halt(Halt::UnknownSchema)) => match self.schemas(true).await {
@@ -532,6 +511,14 @@ impl<'a> Ingest<'a> {
     }
 }
 
+/// Returns how many of the offsets `passed` have no record: those of the `gap` before a batch, and those that are
+/// `absent` from the batch. These count when its first offset is passed, so that none counts twice.
+fn compacted(passed: Range<Offset>, gap: Range<Offset>, absent: i64) -> u64 {
+    let before = gap.end.min(passed.end).0.saturating_sub(gap.start.max(passed.start).0);
+    let within = if passed.contains(&gap.end) { absent } else { 0 };
+    (before.max(0) + within.max(0)).cast_unsigned()
+}
+
 impl Batch {
     /// A round takes some records however long it has waited for them.
     fn is_over(&self) -> bool {
@@ -549,6 +536,7 @@ impl Batch {
         position: &mut Position,
         schemas: &SchemaLookup,
     ) -> ControlFlow<Pause> {
+        let from = position.next.max(self.due_from);
         let mut batches = fetched.batches();
         let outcome =
             batches.try_for_each(|batch| self.add_batch(fetched.index, batch, &mut position.next, schemas));
@@ -559,8 +547,9 @@ impl Batch {
         for entry in fetched.entries() {
             if let (Entry::Batch(batch), None) = (entry, self.replay_end) {
                 let header = batch.header();
-                self.has_holes |=
-                    header.base_offset() > expected || header.record_count() <= header.last_offset_delta();
+                let absent = i64::from(header.last_offset_delta()) + 1 - i64::from(header.record_count());
+                self.has_holes |= header.base_offset() > expected || absent > 0;
+                self.compacted += compacted(from..position.next, expected..header.base_offset(), absent);
             }
             expected = entry.next_offset();
             // The position may be past a gap of compaction, in which the last epoch has ended.
@@ -624,37 +613,43 @@ impl Batch {
         if is_over || self.size_bytes >= self.bytes_max {
             return ControlFlow::Break(Pause::Full);
         }
-        if self.replay_end.is_some_and(|end| record.offset >= end)
-            || self.rebuild.as_ref().is_some_and(|rebuild| rebuild.lock().is_beyond(index, record.offset))
-        {
+        if self.replay_end.is_some_and(|end| record.offset >= end) {
             return ControlFlow::Break(Pause::ReplayEnd);
         }
-        if self.rebuild.as_ref().is_some_and(|rebuild| !rebuild.lock().takes(index, record)) {
-            self.records += 1;
-            return ControlFlow::Continue(());
+        let micros = convert::micros(record.timestamp);
+        let mut converted = Converted::default();
+        if !self.removed.is_inherited(index, record.offset, micros) {
+            let partition = if self.changes.is_some() { Some(index.0) } else { micros.map(day) };
+            let rows = self.rows.entry(partition).or_default();
+            let before = rows.size_bytes();
+            let outcome = self.converter.convert(rows, (index, record), damage, &**schemas);
+            self.size_bytes += rows.size_bytes() - before;
+            match outcome {
+                Ok(outcome) => converted = outcome,
+                Err(halt) => return ControlFlow::Break(Pause::Halt(halt)),
+            }
         }
-        let is_upsert = self.changes.is_some();
-        let partition = if is_upsert { Some(index.0) } else { convert::micros(record.timestamp).map(day) };
-        let rows = self.rows.entry(partition).or_default();
-        let before = rows.size_bytes();
-        let converted = match &mut self.changes {
-            Some(changes) => changes.add((&mut self.converter, rows), (index, record), damage, &**schemas),
-            None => self.converter.convert(rows, (index, record), damage, &**schemas).map(Ok),
-        };
-        self.size_bytes += rows.size_bytes() - before;
-        let converted = match converted {
-            Ok(Ok(converted)) => converted,
-            Ok(Err(held)) => return ControlFlow::Break(Pause::Held(held)),
-            Err(halt) => return ControlFlow::Break(Pause::Halt(halt)),
-        };
+        if let Some(changes) = &mut self.changes {
+            changes.add(index, record, converted.has_row);
+        }
         self.records += 1;
-        if let Some(rebuild) = self.rebuild.as_ref().filter(|_| converted.has_row) {
-            rebuild.lock().note(index, record);
+        if self.replay_end.is_none() {
+            self.bad_records += u64::from(converted.is_bad);
+            self.extra_rows += u64::from(converted.has_extra);
         }
-        if !is_upsert && converted.has_row && converted.op == Some(b'u') {
-            self.has_placeholders |= !placeholders::in_last_row(self.converter.columns(), rows).is_empty();
-        }
-        self.bad_records += u64::from(converted.is_bad && self.replay_end.is_none());
         ControlFlow::Continue(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_compacted_offset_counts_once_wherever_a_round_ends() {
+        // The offsets 2 to 4 are gone, and so are two of the batch from 5 to 9.
+        let count = |from, to| compacted(Offset(from)..Offset(to), Offset(2)..Offset(5), 2);
+        assert!((0..=10).all(|pause| count(0, pause) + count(pause, 10) == 5));
+        assert_eq!(count(i64::MAX, 10), 0);
     }
 }

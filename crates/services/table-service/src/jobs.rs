@@ -13,7 +13,7 @@ use chronik_table::rows::Rows;
 use chronik_table::table::{Change, Deletes, Table};
 use chronik_table::{maintenance, names};
 use chronik_types::permit::{Extent, Reason};
-use chronik_types::{Millis, SortedMap, SortedSet};
+use chronik_types::{Millis, SortedSet};
 use futures_util::future::try_join_all;
 
 use crate::files::CONCURRENT_REQUESTS;
@@ -63,41 +63,6 @@ impl Tables {
         let replaced = groups.iter().flatten().flat_map(|entry| deletes.own(entry).iter().chain([entry]));
         let removed = replaced.map(|entry| entry.file.path.clone()).collect();
         Ok(Change { added, removed, keeps_rows: true, ..Change::default() })
-    }
-
-    /// Completes a change whose columns have a type that Iceberg cannot promote to: it then replaces all files that may
-    /// have such a column under its former id.
-    pub(crate) async fn retype(&self, table: &Table, change: &mut Change) -> Result<(), Failure> {
-        let Some(columns) = change.columns.clone().filter(|columns| columns.has_retyped(columns.last_id))
-        else {
-            return Ok(());
-        };
-        let is_old = columns.has_retyped(table.columns.last_id);
-        let draft =
-            Change { added: change.added.clone(), removed: change.removed.clone(), ..Change::default() };
-        let mut staged = table.clone();
-        let now = self.env().now();
-        let stage = move || {
-            staged.manifests = staged.prepare(draft, now, 0).manifests;
-            staged.columns = columns;
-            staged
-        };
-        let staged = self.files.compute(stage).await;
-        let mut groups = SortedMap::<_, Vec<_>>::new();
-        for entry in
-            staged.data_files().filter(|entry| is_old || entry.sequence > table.metadata.last_sequence_number)
-        {
-            groups.entry(entry.file.partition).or_default().push(Arc::clone(entry));
-        }
-        let mut groups: Vec<_> = groups.into_values().collect();
-        for group in &mut groups {
-            group.sort_by_key(|entry| entry.sequence);
-        }
-        let mut merged = self.merge(&staged, &groups).await?;
-        change.added.retain(|file| !merged.removed.remove(&file.path));
-        change.added.extend(merged.added);
-        change.removed.extend(merged.removed);
-        Ok(())
     }
 
     /// Returns the objects in a table's folder to which neither a snapshot nor `entry` refers.

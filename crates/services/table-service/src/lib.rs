@@ -4,7 +4,8 @@
 //! - [`catalog`] follows `__tables`, which names each table's current metadata. [`outside`] asks another catalog.
 //! - The leader of a table's partition of that topic is its [`committer`]. It has [`ingest`] read the topic into new
 //!   files, [`upsert`] delete the rows that those replace, and [`jobs`] merge, sweep and verify.
-//! - [`calls`] queues the [`requests`] of clients: to [`verify`] or [`rebuild`] a table, or to [`erase`] rows.
+//! - [`calls`] queues the [`requests`] of clients: to [`verify`] a table, or to [`erase`] rows.
+//! - [`create`] begins, replaces and drops tables.
 //! - [`adopt`] finds the commits that `__tables` has lost.
 //! - [`days`] charges producers for the files that their timestamps cause.
 //! - [`files`] reads the object store, and [`output`] writes to it.
@@ -29,7 +30,6 @@ mod jobs;
 mod output;
 mod outside;
 mod preview;
-mod rebuild;
 mod requests;
 mod status;
 mod upsert;
@@ -322,7 +322,7 @@ impl Tables {
 }
 
 fn deletion(reason: Reason, entry: &Entry, extent: Extent) -> Deletion {
-    Deletion { reason, topic: entry.topic.as_str().into(), topic_id: entry.topic_id(), extent }
+    Deletion { reason, topic: entry.topic.as_str().into(), topic_id: entry.source_id(), extent }
 }
 
 fn committer_id(topic: &Name, topic_id: TopicId) -> TaskId {

@@ -116,6 +116,12 @@ impl<'a> Client<'a> {
             .metadata()
     }
 
+    pub(crate) async fn rename(&self, from: &str, to: &str) -> Result<(), CatalogError> {
+        let levels: Vec<_> = self.namespace.split('.').collect();
+        let request = json!({"source": {"namespace": levels, "name": from}, "destination": {"namespace": levels, "name": to}});
+        self.call("POST", "/tables/rename", Some(request)).await?.check("rename the table", None).map(drop)
+    }
+
     pub(crate) async fn remove(&self, name: &str) -> Result<(), CatalogError> {
         self.call("DELETE", &self.path(name), None).await?.check("drop the table", Some(NOT_FOUND)).map(drop)
     }

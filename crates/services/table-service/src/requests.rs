@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use chronik_calls::table::{Erased, Rebuilt, Rewrite, Selection, Verdict};
+use chronik_calls::table::{Erased, Selection, Verdict};
 use chronik_table::committer::Requested;
 
 use crate::Failure;
@@ -18,14 +18,12 @@ const REQUESTS_MAX: usize = 16;
 pub(crate) enum Work {
     Verify,
     Erase(Selection),
-    Rebuild(Rewrite),
 }
 
 #[derive(Clone)]
 pub(crate) enum Answer {
     Verified(Verdict),
     Erased(Erased),
-    Rebuilt(Rebuilt),
 }
 
 #[derive(Clone, PartialEq)]
@@ -74,5 +72,25 @@ impl Requests {
         while !self.waiting.is_empty() {
             self.finish(Err(failure.clone()));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_repeated_request_is_done_once() {
+        let mut requests = Requests::default();
+        let erase = Request { ticket: 1, work: Work::Erase(Selection::default()) };
+        for second in [1, 2] {
+            requests.add(&erase, Duration::from_secs(second));
+        }
+        assert_eq!(requests.requested(), Some(Requested::Edit { since: Duration::from_secs(1) }));
+        requests.fail_all(&Failure::Replaced);
+        requests.add(&erase, Duration::ZERO);
+        assert!(
+            requests.first().is_none() && matches!(requests.answer(&erase), Some(Err(Failure::Replaced)))
+        );
     }
 }

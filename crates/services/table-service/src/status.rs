@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use chronik_broker_core::supervisor::{Monitor, Problem};
 use chronik_calls::table::{Preview, State, Status};
+use chronik_config::TableMode;
 use chronik_runtime::metrics::{Family, Page};
 use chronik_runtime::wait::Changes;
+use chronik_table::stop::Stop;
 use chronik_table::table::Table;
 use chronik_types::{Name, Offset, SortedMap, TopicId};
 use parking_lot::Mutex;
@@ -41,6 +43,8 @@ pub(crate) struct Shared {
     current_at: Duration,
     /// The id of a table that is to be dropped.
     pub(crate) drop_requested: Option<String>,
+    /// The id of a table that is to be replaced, and the mode of the new one.
+    pub(crate) recreate_requested: Option<(String, TableMode)>,
     pub(crate) requests: Requests,
     /// The table after the last commit.
     pub(crate) table: Option<Arc<Table>>,
@@ -80,6 +84,11 @@ impl Handle {
 
     pub(crate) fn is_drop_requested(&self, entry: &Entry) -> bool {
         self.state.lock().drop_requested.as_ref() == Some(&entry.id)
+    }
+
+    /// Returns the mode of the table that is to replace this one.
+    pub(crate) fn successor(&self, entry: &Entry) -> Option<TableMode> {
+        self.state.lock().recreate_requested.as_ref().filter(|(id, _)| *id == entry.id).map(|(_, mode)| *mode)
     }
 
     /// Reports why records do not reach the table, or that they do again.
@@ -130,6 +139,22 @@ fn lag(next_offsets: &[i64], ends: &[Offset]) -> u64 {
     ends.iter().enumerate().map(|(at, end)| (end.0 - next(at)).max(0) as u64).sum()
 }
 
+/// Returns a table's warnings, with its topic in their commands.
+fn warnings(entry: &Entry, state: State) -> Vec<String> {
+    let stop = if state == State::Orphaned { None } else { entry.stop.as_ref().map(Stop::describe) };
+    let named = |text: String| {
+        // Chronik 1.0 has stored remedies that are gone.
+        let text = match text.split_once("; ") {
+            Some((why, remedy)) if remedy.contains("table rebuild") => {
+                format!("{why}; run `chronik table recreate`")
+            }
+            _ => text,
+        };
+        text.replace("`chronik table recreate", &format!("`chronik table recreate {}", entry.topic))
+    };
+    stop.into_iter().chain(entry.warnings.iter().cloned()).map(named).collect()
+}
+
 impl Tables {
     /// Returns the state of some of the tables that this broker commits to.
     pub(crate) fn status(&self, handles: &[Arc<Handle>]) -> Vec<Status> {
@@ -157,9 +182,7 @@ impl Tables {
         let (lag, behind_ms) = if state == State::Active { (lag, behind.as_millis() as u64) } else { (0, 0) };
         let maintenance =
             handle.monitor.reason(MAINTENANCE).map(|problem| format!("its maintenance fails: {problem}"));
-        let named =
-            |text: &String| text.replace("`chronik table rebuild", &format!("`chronik table rebuild {name}"));
-        let warnings = entry.warnings.iter().map(named).collect();
+        let warnings = warnings(&entry, state);
         Status {
             id: entry.id.clone(),
             name,
@@ -169,7 +192,11 @@ impl Tables {
             catalog: entry.outside.as_ref().map(|outside| (outside.url.clone(), outside.namespace.clone())),
             port: self.cluster.options.registry.as_ref().map(|registry| registry.address.1),
             location: entry.location.clone(),
-            interval_ms: config.interval_ms,
+            interval_ms: if entry.replaced_in.is_some() && !self.is_orphaned(&entry) {
+                0
+            } else {
+                config.interval_ms
+            },
             next_offsets: entry.next_offsets.clone(),
             lag,
             behind_ms,
@@ -216,4 +243,25 @@ pub(crate) fn page(tables: &[Status]) -> Page {
         }
     }
     page
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_warning_names_a_command_that_exists() {
+        let stored = vec!["the column a is null; run `chronik table rebuild --retype a`".to_owned()];
+        let entry = Entry {
+            topic: "t".to_owned(),
+            warnings: stored,
+            stop: Some(Stop::default()),
+            ..Entry::default()
+        };
+        assert_eq!(
+            warnings(&entry, State::Orphaned),
+            ["the column a is null; run `chronik table recreate t`"]
+        );
+        assert!(warnings(&entry, State::Off)[0].starts_with("the table has stopped"));
+    }
 }

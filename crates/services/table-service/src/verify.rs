@@ -51,7 +51,7 @@ impl Tables {
         progress: &Progress,
     ) -> Result<Verdict, Failure> {
         let image = self.cluster.image();
-        let topic_id = entry.topic_id();
+        let topic_id = entry.source_id();
         let topic: Name = entry.topic.as_str().into();
         let config = TableConfig { mode: Some(table.mode), ..config_of(&image.state, topic_id) };
         let removed = self.files.removed(table).await?;
@@ -128,7 +128,9 @@ impl Verifier<'_> {
                 .max(self.log_start(index).await?);
             self.comparison().cover(index, from..end);
             while from < end {
-                from = self.read((index, from), Comparison::note).await?;
+                from = self
+                    .read((index, from), |comparison, index, record, _| comparison.note(index, record))
+                    .await?;
             }
         }
         Ok(())
@@ -141,7 +143,7 @@ impl Verifier<'_> {
             let deleted = files.deleted(&data.file, &deletes.all(data)).await?;
             let mut scan = files.scan(&data.file, &table.columns, deleted).await?;
             while let Some(rows) = scan.next().await? {
-                self.compute(move |comparison, schemas| comparison.add(rows, schemas)).await;
+                self.compute(move |comparison, _| comparison.add(rows)).await;
                 while let Some(place) = self.comparison().next_wanted() {
                     let next = self.read(place, Comparison::compare).await?;
                     self.comparison().skip_to((place.0, next));

@@ -1,28 +1,23 @@
 //! Which types hold which values.
 
-use std::borrow::Cow;
-
-use chronik_schema::Json;
-use chronik_schema::columns::{DAYS, MICROS, Value};
+use chronik_schema::columns::{ANY_DECIMAL, DAYS, MICROS, Value};
 use jiff::fmt::temporal::Pieces;
 
 use crate::cell::{Cell, DAY_MICROS, EPOCH};
 use crate::columns::Primitive::{self, Binary, Boolean, Date, Decimal, Double, Float, Int, Long, Timestamp};
-use crate::columns::{Column, Columns, Type};
-use crate::rows::Rows;
 
 /// A double holds every integer up to this.
-pub(crate) const EXACT_MAX: u64 = 1 << 53;
+const EXACT_MAX: u64 = 1 << 53;
 /// The digits that tell all doubles apart.
 const DOUBLE_DIGITS: u8 = 17;
 const PRECISION_MAX: u8 = 38;
 
 /// A value as a column holds it.
+#[derive(Clone, Copy)]
 pub(crate) enum Cast<'a> {
     Exact(Value<'a>),
-    /// The original has further digits, or is a number in quotes.
+    /// The original has further digits.
     Near(Value<'a>),
-    Text(String),
 }
 
 /// A number of up to 38 digits, with the least scale that holds it.
@@ -30,15 +25,6 @@ pub(crate) enum Cast<'a> {
 struct Digits {
     unscaled: i128,
     scale: u8,
-}
-
-impl Cast<'_> {
-    pub(crate) fn value(&self) -> Value<'_> {
-        match self {
-            Cast::Exact(value) | Cast::Near(value) => *value,
-            Cast::Text(text) => Value::Bytes(text.as_bytes()),
-        }
-    }
 }
 
 impl Digits {
@@ -58,44 +44,23 @@ impl Digits {
     }
 }
 
-/// Returns the spelling of a number, also of one in quotes.
-fn number(cell: &Cell) -> Option<Cow<'_, str>> {
-    match cell {
-        Cell::Integer(_) | Cell::Real(_) => Some(cell.text().into()),
-        Cell::Number(text) => Some(text.into()),
-        Cell::String(text) if matches!(Json::parse(text), Ok(Json::Number(_))) => Some(text.into()),
-        _ => None,
-    }
-}
-
-/// Returns `None` if a column of this type cannot hold the value.
+/// Returns `None` if a column of this type cannot hold the value. A [`Cell::Real`] has a schema, whose type [`fits`].
 pub(crate) fn cast(cell: &Cell, to: Primitive) -> Option<Cast<'_>> {
     let integer = |value: i64, fits: bool| fits.then_some(Cast::Exact(Value::Integer(value)));
     match (cell, to) {
         (Cell::Boolean(value), Boolean) => integer((*value).into(), true),
         (Cell::Integer(value), Int | Long) => integer(*value, to == Long || i32::try_from(*value).is_ok()),
-        (Cell::Real(value), Double | Float) => {
-            let fits =
-                to == Double || value.is_nan() || f64::from(*value as f32).to_bits() == value.to_bits();
-            fits.then_some(Cast::Exact(Value::Real(*value)))
-        }
-        (Cell::String(text), Primitive::String | Binary) => Some(Cast::Exact(Value::Bytes(text.as_bytes()))),
-        (Cell::Binary(bytes), Primitive::String | Binary) => {
-            (to == Binary || str::from_utf8(bytes).is_ok()).then_some(Cast::Exact(Value::Bytes(bytes)))
-        }
-        (_, Primitive::String) => Some(Cast::Text(cell.text())),
+        (Cell::Real(value), Double | Float) => Some(Cast::Exact(Value::Real(*value))),
+        (Cell::String(text), Primitive::String) => Some(Cast::Exact(Value::Bytes(text.as_bytes()))),
+        (Cell::Binary(bytes), Binary) => Some(Cast::Exact(Value::Bytes(bytes))),
         (Cell::Date(days), Date) => integer(*days, DAYS.contains(days)),
-        (Cell::Date(days), Timestamp { is_utc: false }) => {
-            integer(days.checked_mul(DAY_MICROS)?, DAYS.contains(days))
-        }
         (&Cell::Timestamp { micros, is_utc }, _) => {
             integer(micros, to == Timestamp { is_utc } && MICROS.contains(&micros))
         }
         (Cell::String(text), Date | Timestamp { .. }) => cast_time(text, to),
-        _ => match cast_number(&number(cell)?, to)? {
-            Cast::Exact(value) if matches!(cell, Cell::String(_)) => Some(Cast::Near(value)),
-            other => Some(other),
-        },
+        (Cell::Integer(value), _) => cast_number(&value.to_string(), to),
+        (Cell::Number(text), _) => cast_number(text, to),
+        _ => None,
     }
 }
 
@@ -113,23 +78,21 @@ fn cast_number(text: &str, to: Primitive) -> Option<Cast<'static>> {
         Decimal { precision, scale } => Value::Decimal(
             unscaled(scale).filter(|value| value.unsigned_abs() < 10_u128.pow(precision.into()))?,
         ),
-        Double => {
+        Float | Double => {
             let real = text.parse::<f64>().ok().filter(|real| real.is_finite())?;
+            let is_integer = !text.contains(['.', 'e', 'E']);
+            if to == Float {
+                let float = text.parse::<f32>().ok()?;
+                let same = if is_integer { float.into() } else { float.to_string().parse::<f64>().ok()? };
+                return (same.to_bits() == real.to_bits()).then_some(Cast::Exact(Value::Real(float.into())));
+            }
+            // An integer may be an id, and must not be rounded.
+            if is_integer && real.abs() >= EXACT_MAX as f64 && format!("{real:.0}") != text {
+                return None;
+            }
             let mantissa = text.split(['e', 'E']).next()?.trim_matches(['-', '0', '.']);
             let digits = mantissa.bytes().filter(u8::is_ascii_digit).count();
-            if !text.contains(['.', 'e', 'E']) {
-                if real.abs() < EXACT_MAX as f64 {
-                    return Some(Cast::Exact(Value::Real(real)));
-                }
-                // JavaScript prints a double in its shortest spelling, and so does a cast to another type. An integer
-                // that is neither that nor the exact value may be an id, and must not be rounded.
-                return match (format!("{real:.0}") == text, real.to_string() == text) {
-                    (true, true) => Some(Cast::Exact(Value::Real(real))),
-                    (false, false) => None,
-                    _ => Some(Cast::Near(Value::Real(real))),
-                };
-            }
-            if digits > DOUBLE_DIGITS.into() || (digits > 0 && !real.is_normal()) {
+            if !is_integer && (digits > DOUBLE_DIGITS.into() || (digits > 0 && !real.is_normal())) {
                 return Some(Cast::Near(Value::Real(real)));
             }
             Value::Real(real)
@@ -164,59 +127,16 @@ pub(crate) fn promotes(from: Primitive, to: Primitive) -> bool {
     }
 }
 
-/// Returns a type for the values of a column and those of `other`. `is_large` is that of the column's notes.
-pub(crate) fn common(own: Primitive, is_large: bool, other: Primitive) -> Option<Primitive> {
-    let places = |primitive| match primitive {
-        Int => Some((10, 0)),
-        Long => Some((19, 0)),
-        Decimal { precision, scale } => Some((precision - scale, scale)),
-        _ => None,
-    };
-    match (own, other) {
-        _ if promotes(other, own) => Some(own),
-        _ if promotes(own, other) => Some(other),
-        (Int | Long, Float | Double) if !is_large => Some(Double),
-        (Float, Int | Long | Decimal { .. }) => Some(Double),
-        (Date, Timestamp { is_utc: false }) => Some(other),
-        _ if chronik_types::planted!(KeepColumnScale) => None,
-        _ => {
-            let (one, other) = places(own).zip(places(other))?;
-            let scale = one.1.max(other.1);
-            let precision = one.0.max(other.0) + scale;
-            (precision <= PRECISION_MAX).then_some(Decimal { precision, scale })
+/// Whether a column takes the values of a field of another type. One that it cannot hold exactly is reported.
+pub(crate) fn fits(field: Primitive, column: Primitive, is_json: bool) -> bool {
+    match (field, column) {
+        _ if promotes(field, column) => true,
+        (Int | Long, Double | Decimal { .. }) | (ANY_DECIMAL, Decimal { .. }) => true,
+        (Decimal { precision, scale }, Decimal { precision: digits, scale: places }) => {
+            scale <= places && precision - scale <= digits - places
         }
-    }
-}
-
-/// Returns the types for a number: the one that readers of JSON would take, and an exact one.
-pub(crate) fn types_for(cell: &Cell) -> impl Iterator<Item = Primitive> {
-    let exact = number(cell).and_then(|text| Digits::parse(&text));
-    let is_whole = exact.is_some_and(|digits| digits.scale == 0);
-    let exact = exact.map(|digits| Decimal { precision: digits.precision().max(1), scale: digits.scale });
-    let all = [is_whole.then_some(Long), exact.filter(|_| is_whole), Some(Double), exact];
-    all.into_iter().flatten().filter(|ty| cast(cell, *ty).is_some())
-}
-
-impl Rows {
-    /// Casts the values that were added before their columns got another type.
-    pub fn settle(&mut self, columns: &Columns) {
-        for column in columns.all() {
-            let Column { id, ty: Type::Primitive(to), former, .. } = column else { continue };
-            if former.iter().all(|(id, _)| self.buffer(*id).parents.is_empty()) {
-                continue;
-            }
-            let all = former.iter().copied().chain([(*id, *to)]);
-            let buffers: Vec<_> = all.map(|(id, from)| (std::mem::take(self.buffer_mut(id)), from)).collect();
-            for (buffer, from) in buffers {
-                for (at, parent) in buffer.parents.iter().enumerate() {
-                    let cell = buffer.cell(from, at);
-                    self.push_at(
-                        *id,
-                        *parent,
-                        Some(cast(&cell, *to).expect("the new type holds every value").value()),
-                    );
-                }
-            }
-        }
+        // JSON has no such types of its own.
+        (Double, Decimal { .. }) | (Primitive::String, Date | Timestamp { .. }) => is_json,
+        _ => false,
     }
 }

@@ -1,7 +1,7 @@
 //! A value with all its parts, apart from any columns.
 //!
-//! Most payloads go straight into [`Rows`]. They become a [`Cell`] first if they are JSON or change events, or if a
-//! value has to be cast. So do rows that are compared, or moved to other columns.
+//! Most payloads go straight into [`Rows`]. They become a [`Cell`] first if they are JSON, or if a value has to
+//! be cast. So do rows that are compared.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -82,12 +82,6 @@ impl Cell {
         fields.iter().find(|(own, cell)| own == name && *cell != Cell::Null).map(|(_, cell)| cell)
     }
 
-    /// Removes a field of a struct, and returns it.
-    pub(crate) fn take(&mut self, name: &str) -> Cell {
-        let Cell::Struct(fields) = self else { return Cell::Null };
-        fields.iter().position(|(own, _)| own == name).map_or(Cell::Null, |at| fields.remove(at).1)
-    }
-
     /// Times are as in RFC 3339, and bytes are `{"base64": "..."}`.
     pub fn to_json(&self) -> Json {
         let time = |micros| EPOCH.checked_add(SignedDuration::from_micros(micros));
@@ -134,7 +128,7 @@ impl Buffer {
         Cell::of(primitive, self.value(primitive, at))
     }
 
-    pub(crate) fn value(&self, primitive: Primitive, at: usize) -> Value<'_> {
+    fn value(&self, primitive: Primitive, at: usize) -> Value<'_> {
         let number = self.numbers[at];
         let bytes = || {
             &self.bytes[at.checked_sub(1).map_or(0, |before| self.numbers[before] as usize)..number as usize]
@@ -157,7 +151,7 @@ impl Rows {
         match &column.ty {
             Type::Primitive(primitive) => buffer.cell(*primitive, at),
             Type::Struct(columns) => match self.fields(columns.iter(), at) {
-                mut fields if column.notes.is_union && fields.len() == 1 => {
+                mut fields if column.is_union && fields.len() == 1 => {
                     Cell::Branch(Box::new(fields.remove(0)))
                 }
                 fields => Cell::Struct(fields),
@@ -173,7 +167,7 @@ impl Rows {
     pub(crate) fn fields<'a>(&self, columns: impl Iterator<Item = &'a Column>, row: usize) -> Fields {
         let cells =
             columns.map(|column| (column, self.cell(column, row))).filter(|(_, cell)| *cell != Cell::Null);
-        cells.map(|(column, cell)| (column.source().to_owned(), cell)).collect()
+        cells.map(|(column, cell)| (column.source.clone(), cell)).collect()
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use chronik_config::{ColumnType, Declaration};
 use chronik_types::SortedMap;
 
 pub use chronik_schema::columns::Primitive;
@@ -9,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::Error;
+use crate::evolve::Names;
 
 /// The columns that every table has.
 pub const PARTITION: &str = "_kafka_partition";
@@ -23,7 +25,6 @@ pub const VALUE: &str = "_kafka_value";
 pub const SCHEMA: &str = "_kafka_schema";
 pub const EXTRA: &str = "_kafka_extra";
 pub const DECODED_KEY: &str = "_kafka_decoded_key";
-pub const EVENT: &str = "_kafka_event";
 /// What the names of those, and of the other columns that no schema declares, begin with.
 pub const OWN_PREFIX: &str = "_kafka_";
 
@@ -56,31 +57,16 @@ pub struct Column {
     pub is_required: bool,
     pub ty: Type,
     pub doc: Option<String>,
-    /// The name of the field that it holds, and then that field's other names and its Protobuf numbers.
-    pub sources: Vec<String>,
-    pub notes: Notes,
-    /// The ids and types that it has had since the last commit, the oldest first.
-    pub former: Vec<(ColumnId, Primitive)>,
+    /// The name of the field that it holds.
+    pub source: String,
+    /// Whether it is a struct with a field for each branch of a union.
+    pub is_union: bool,
 }
 
-/// What a table remembers of a column besides its type.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Notes {
-    /// The highest id of a schema that has declared it.
-    pub(crate) age: i32,
-    /// Whether it is a struct with a field for each branch of a union.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) is_union: bool,
-    /// Whether it has an integer that a double may not hold.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) is_large: bool,
-    /// Whether the newest schema of Debezium's events lacks it.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) is_dropped: bool,
-    /// Its position in that schema.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) position: Option<usize>,
+pub(crate) struct Notes {
+    is_union: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -99,7 +85,7 @@ pub struct Columns {
     pub last_id: ColumnId,
 }
 
-/// [`Column::sources`] and [`Column::notes`] by id, unless they say no more than the column's name.
+/// What Iceberg's schema does not say of a column, by id. Only the first name is its [`Column::source`].
 pub(crate) type Sources = SortedMap<i32, (Vec<String>, Notes)>;
 
 impl Column {
@@ -110,15 +96,9 @@ impl Column {
             is_required: false,
             ty,
             doc: None,
-            sources: vec![name.to_owned()],
-            notes: Notes::default(),
-            former: Vec::new(),
+            source: name.to_owned(),
+            is_union: false,
         }
-    }
-
-    /// Returns the name of the field that it holds.
-    pub fn source(&self) -> &str {
-        self.sources.first().unwrap_or(&self.name)
     }
 
     pub(crate) fn children(&self) -> &[Column] {
@@ -184,8 +164,12 @@ impl Column {
             ),
         };
         let column = Column::new(ColumnId(id), name, ty);
-        let Some((sources, notes)) = sources.get(&id).cloned() else { return Ok(column) };
-        Ok(Column { sources, notes, ..column })
+        let Some((names, notes)) = sources.get(&id) else { return Ok(column) };
+        Ok(Column {
+            source: names.first().map_or(name, String::as_str).to_owned(),
+            is_union: notes.is_union,
+            ..column
+        })
     }
 }
 
@@ -201,6 +185,18 @@ impl Type {
             Type::Map(entry) => entry.iter().map(|part| part.ty.describe()).collect(),
         };
         format!("{}<{}>", self.keyword(), parts.join(", "))
+    }
+
+    /// Returns it as a declaration would write it, with the names of fields in place of those of columns.
+    pub fn declared(&self) -> ColumnType {
+        match self {
+            Type::Primitive(_) => ColumnType::Primitive(self.describe()),
+            Type::Struct(fields) => {
+                ColumnType::Struct(fields.iter().map(|one| (one.source.clone(), one.ty.declared())).collect())
+            }
+            Type::List(element) => ColumnType::List(element.ty.declared().into()),
+            Type::Map(entry) => ColumnType::Map(entry[0].ty.declared().into(), entry[1].ty.declared().into()),
+        }
     }
 
     /// Returns Iceberg's name for it, without parameters.
@@ -266,9 +262,13 @@ impl Columns {
         all
     }
 
-    /// Whether a column has got a type that Iceberg cannot promote to: one with an id up to `last_id`.
-    pub fn has_retyped(&self, last_id: ColumnId) -> bool {
-        self.all().iter().flat_map(|column| &column.former).any(|(id, _)| *id <= last_id)
+    /// Returns the declaration that would give a table these columns.
+    pub fn declaration(&self) -> Declaration {
+        let columns = self.fields.iter().filter(|column| Names::Writer.has(column));
+        Declaration {
+            columns: columns.map(|one| (one.source.clone(), one.ty.declared())).collect(),
+            ..Declaration::default()
+        }
     }
 
     /// Returns a top-level column.
@@ -276,18 +276,15 @@ impl Columns {
         self.fields.iter().rfind(|field| field.name == name)
     }
 
-    /// Returns only the top-level columns with these ids.
-    pub fn select(&self, ids: &[ColumnId]) -> Arc<Columns> {
-        let fields = self.fields.iter().filter(|field| ids.contains(&field.id)).cloned().collect();
-        Arc::new(Columns { fields, last_id: self.last_id })
+    pub(crate) fn sources(&self) -> Sources {
+        let special = self.all().into_iter().filter(|one| one.source != one.name || one.is_union);
+        special.map(|one| (one.id.0, (vec![one.source.clone()], Notes { is_union: one.is_union }))).collect()
     }
 
-    pub(crate) fn sources(&self) -> Sources {
-        let special = self
-            .all()
-            .into_iter()
-            .filter(|column| column.sources != [column.name.as_str()] || column.notes != Notes::default());
-        special.map(|column| (column.id.0, (column.sources.clone(), column.notes))).collect()
+    /// Returns those of the top-level columns with these names that the table has.
+    pub fn select_named(&self, names: &[&str]) -> Arc<Columns> {
+        let fields = names.iter().filter_map(|name| self.named(name)).cloned().collect();
+        Arc::new(Columns { fields, last_id: self.last_id })
     }
 
     /// Returns the id of one of the columns that every table has.

@@ -1,6 +1,6 @@
 //! Iceberg tables of format version 2, without I/O (docs/design/tables.md).
 //!
-//! - [`convert`] turns records into [`rows`], and [`evolve`] gives a table the [`columns`] that they need.
+//! - [`convert`] turns records into [`rows`], and [`evolve`] gives a table the [`columns`] of its schemas.
 //!   What does not go straight in is a [`cell`] first. [`verify`] compares rows with records.
 //! - [`parquet`] writes rows to files and reads them back. [`upsert`] finds the rows that records replace.
 //! - [`manifest`] and [`metadata`] are the files that name those, and [`names`] says what each is called.
@@ -16,12 +16,8 @@ pub mod cell;
 pub mod changes;
 pub mod columns;
 pub mod committer;
-mod connect;
 pub mod convert;
-pub mod diff;
 mod evolve;
-mod exclude;
-pub mod filter;
 pub mod maintenance;
 pub mod manifest;
 pub mod metadata;
@@ -29,9 +25,9 @@ pub mod names;
 pub mod parquet;
 mod place;
 pub mod progress;
-pub mod rebuild;
 pub mod removals;
 pub mod rows;
+pub mod stop;
 pub mod table;
 #[cfg(test)]
 mod tests;

@@ -1,25 +1,25 @@
 //! Puts a [`Cell`] into the columns of the last row. What they do not hold exactly is collected for `_kafka_extra`.
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use chronik_schema::Json;
-use chronik_schema::columns::TooLarge;
+use chronik_schema::columns::{TooLarge, Value};
 use chronik_schema::json::Members;
 use chronik_types::SortedSet;
 
 use crate::cast::{Cast, cast};
 use crate::cell::Cell;
-use crate::columns::{Column, Primitive, Type};
+use crate::columns::{Column, ColumnId, Primitive, Type};
 use crate::evolve::{Names, Search};
 use crate::rows::{Allowance, Parent, Rows};
 
-/// How the error about a value that does not fit its column ends.
-pub(crate) const SEE_EXTRA: &str = "see _kafka_extra";
 const MISFITS_MAX: usize = 4;
 
 pub(crate) struct Placer<'a> {
     rows: &'a mut Rows,
     allowance: Allowance,
+    /// The only columns that get values, in a closed table.
+    pub(crate) only: Option<&'a SortedSet<ColumnId>>,
+    /// Whether a column of strings takes any value as JSON. A schema says so for a field without a single type.
+    pub(crate) prints: bool,
     /// What leads to the current value, as in `.lines[2].price`.
     path: String,
     /// The same in the names of columns, which are no data.
@@ -35,6 +35,8 @@ impl<'a> Placer<'a> {
         Placer {
             rows,
             allowance,
+            only: None,
+            prints: false,
             path: String::new(),
             names: Vec::new(),
             extra: Members::new(),
@@ -58,7 +60,8 @@ impl<'a> Placer<'a> {
         let position = self.rows.count_of(parent) - 1;
         for (name, cell) in fields.iter().filter(|(_, cell)| *cell != Cell::Null) {
             let outer = self.enter(name);
-            let found = search.find(columns, name, fields).map(|at| &columns[at]);
+            let found = search.find(columns, name).map(|at| &columns[at]);
+            let found = found.filter(|column| self.only.is_none_or(|only| only.contains(&column.id)));
             match found.filter(|column| self.rows.buffer(column.id).parents.last() != Some(&position)) {
                 Some(column) => {
                     self.names.push(&column.name);
@@ -109,24 +112,25 @@ impl<'a> Placer<'a> {
     }
 
     fn value(&mut self, column: &'a Column, cell: &Cell, position: u32) -> Result<(), TooLarge> {
-        let is_union = column.notes.is_union;
         match (&column.ty, cell) {
             (_, Cell::Null) => Ok(()),
-            (Type::Struct(_), Cell::Branch(branch)) if is_union => {
+            (Type::Struct(_), Cell::Branch(branch)) => {
                 self.record(column, std::slice::from_ref(branch), position)
             }
-            (_, Cell::Branch(branch)) => self.value(column, &branch.1, position),
-            (Type::Struct(branches), _) if is_union => match branch_for(branches, cell) {
-                Some(at) => {
-                    self.record(column, &[(branches[at].source().to_owned(), cell.clone())], position)
+            (Type::Primitive(primitive), _) => match cast(cell, *primitive) {
+                Some(cast @ (Cast::Exact(value) | Cast::Near(value))) => {
+                    self.rows.push_at(column.id, position, Some(value));
+                    if matches!(cast, Cast::Near(_)) { self.keep(cell) } else { Ok(()) }
                 }
-                None if *cell == Cell::Struct(Vec::new()) => self.record(column, &[], position),
+                None if self.prints && *primitive == Primitive::String => {
+                    self.rows.push_at(column.id, position, Some(Value::Bytes(cell.text().as_bytes())));
+                    Ok(())
+                }
                 None => self.misfit(column, cell),
             },
-            (Type::Primitive(primitive), _) => {
-                let Some(cast) = cast(cell, *primitive) else { return self.misfit(column, cell) };
-                self.rows.push_at(column.id, position, Some(cast.value()));
-                if matches!(cast, Cast::Near(_)) { self.keep(cell) } else { Ok(()) }
+            (Type::Map(_), Cell::Struct(fields)) => {
+                let entries = fields.iter().map(|(name, value)| (Cell::String(name.clone()), value.clone()));
+                self.value(column, &Cell::Map(entries.collect()), position)
             }
             (Type::Struct(_), Cell::Struct(fields)) => self.record(column, fields, position),
             (Type::List(element), Cell::List(items)) => {
@@ -177,56 +181,7 @@ impl<'a> Placer<'a> {
     }
 }
 
-/// Whether a column is of a value's own kind.
-fn holds(column: &Column, cell: &Cell) -> bool {
-    match (&column.ty, cell) {
-        (_, Cell::Null) => false,
-        (Type::Primitive(primitive), _) => matches!(cast(cell, *primitive), Some(Cast::Exact(_))),
-        (Type::Struct(columns), Cell::Struct(fields)) => {
-            !fields.is_empty()
-                && fields.iter().all(|(name, _)| columns.iter().any(|one| one.sources.contains(name)))
-        }
-        pair => matches!(pair, (Type::List(_), Cell::List(_)) | (Type::Map(_), Cell::Map(_))),
-    }
-}
-
-/// Returns the only branch that suits a value whose schema is from before the field became a union.
-pub(crate) fn branch_for(branches: &[Column], cell: &Cell) -> Option<usize> {
-    let mut suitable = (0..branches.len()).filter(|at| holds(&branches[*at], cell));
-    suitable.next().filter(|_| !matches!(cell, Cell::Struct(_)) || suitable.next().is_none())
-}
-
-/// Puts a member of `_kafka_extra` back at its path, which begins with a dot. Returns `None` if it has no place.
-pub(crate) fn restore(cell: &mut Cell, path: &str, value: &Json) -> Option<()> {
-    if path.is_empty() {
-        let only =
-            value.as_object().filter(|members| members.len() == 1).and_then(|members| members.get("base64"));
-        let bytes = only.and_then(|text| STANDARD.decode(text.as_str()?).ok());
-        *cell = bytes.map_or_else(|| value.clone().into(), Cell::Binary);
-        return Some(());
-    }
-    if let (Cell::List(items), Some((at, rest))) =
-        (&mut *cell, path.strip_prefix('[').and_then(|rest| rest.split_once(']')))
-    {
-        return restore(items.get_mut(at.parse::<usize>().ok()?)?, rest, value);
-    }
-    let path = path.strip_prefix('.')?;
-    let (name, rest) = match Json::parse_first(path) {
-        Ok((Json::String(name), rest)) => (name, rest),
-        _ => {
-            let (name, rest) = path.split_at(path.find(['.', '[']).unwrap_or(path.len()));
-            (name.to_owned(), rest)
-        }
-    };
-    let part = match cell {
-        Cell::Struct(fields) => {
-            let at = fields.iter().position(|(own, _)| *own == name).unwrap_or(fields.len());
-            fields.extend((at == fields.len()).then_some((name, Cell::Null)));
-            &mut fields[at].1
-        }
-        Cell::Branch(branch) if branch.0 == name => &mut branch.1,
-        Cell::Map(entries) => &mut entries.iter_mut().find(|(key, _)| key.text() == name)?.1,
-        _ => return None,
-    };
-    restore(part, rest, value)
+/// Whether the column of a map's keys holds one exactly.
+fn holds(column: &Column, key: &Cell) -> bool {
+    matches!(column.ty, Type::Primitive(primitive) if matches!(cast(key, primitive), Some(Cast::Exact(_))))
 }

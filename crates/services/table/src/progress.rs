@@ -6,11 +6,9 @@ use chronik_types::{LeaderEpoch, Offset, PartitionIndex, SortedMap};
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
-use crate::columns::{Columns, OFFSET, OWN_PREFIX};
-use crate::convert::{Converter, RAW_VALUES, WHOLE};
-use crate::diff::Tally;
-use crate::evolve::{self, MISFIT, SOURCE_CHANGE, TYPE_OF};
+use crate::convert::{self, Converter};
 use crate::metadata::Properties;
+use crate::stop::Stop;
 use crate::upsert::{self, Warning};
 
 const NEXT_OFFSETS: &str = "chronik.next-offsets";
@@ -21,7 +19,10 @@ const DIVERGED: &str = "chronik.diverged-offsets";
 const DIVERGENCES: &str = "chronik.diverged-ranges";
 const GAPS: &str = "chronik.gaps";
 const WARNINGS: &str = "chronik.warnings";
-const OUTDATED: &str = "chronik.outdated-below";
+const EXTRA: &str = "chronik.extra-rows";
+const FIRST_ENDS: &str = "chronik.first-ends";
+const CLOSED: &str = "chronik.closed";
+const STOP: &str = "chronik.stop";
 const UPSERTS: &str = "chronik.upserts";
 const REPLAYS: &str = "chronik.replays";
 /// How many warnings are kept, and the length of each.
@@ -38,6 +39,8 @@ pub struct Progress {
     /// By partition. Empty until the first commit.
     pub positions: Vec<Position>,
     pub bad_records: u64,
+    /// The rows that were written with `_kafka_extra`.
+    pub extra_rows: u64,
     pub missed_offsets: u64,
     pub diverged_offsets: u64,
     gaps: Vec<String>,
@@ -45,8 +48,11 @@ pub struct Progress {
     divergences: SortedMap<i32, Range<i64>>,
     /// How queries may differ from the source, with the remedy, by subject.
     pub warnings: SortedMap<String, String>,
-    /// By partition: the rows below this offset may lack a change at their source, of which there is a warning.
-    outdated_below: Vec<i64>,
+    /// Where each partition ended when the table began. What compaction has removed below that was never due.
+    pub first_ends: Vec<i64>,
+    /// Whether the table was closed for all its rows.
+    is_closed: bool,
+    pub stop: Option<Stop>,
     pub upserts: upsert::State,
     /// The partitions that an upsert table reads again from their starts, each with the position at which that ends.
     replays: SortedMap<i32, Position>,
@@ -129,7 +135,10 @@ impl Progress {
             gaps: read(properties, GAPS)?,
             divergences: read(properties, DIVERGENCES)?,
             warnings: read(properties, WARNINGS)?,
-            outdated_below: read(properties, OUTDATED)?,
+            extra_rows: read(properties, EXTRA)?,
+            first_ends: read(properties, FIRST_ENDS)?,
+            is_closed: read(properties, CLOSED)?,
+            stop: read(properties, STOP)?,
         })
     }
 
@@ -145,7 +154,7 @@ impl Progress {
         let epochs: Vec<_> = self.positions.iter().map(known).collect();
         let replays: SortedMap<_, _> =
             self.replays.iter().map(|(index, end)| (index, (end.next.0, known(end)))).collect();
-        let upserts = (self.upserts != upsert::State::default())
+        let upserts = (self.upserts != upsert::State::default() || !replays.is_empty())
             .then(|| [(UPSERTS, json!(self.upserts)), (REPLAYS, json!(replays))]);
         let all = [
             (NEXT_OFFSETS, json!(self.next_offsets())),
@@ -156,10 +165,13 @@ impl Progress {
             (GAPS, json!(self.gaps)),
             (DIVERGENCES, json!(self.divergences)),
             (WARNINGS, json!(self.warnings)),
+            (EXTRA, json!(self.extra_rows)),
+            (FIRST_ENDS, json!(self.first_ends)),
+            (CLOSED, json!(self.is_closed)),
         ];
         all.into_iter()
             .chain(upserts.into_iter().flatten())
-            .chain((!self.outdated_below.is_empty()).then(|| (OUTDATED, json!(self.outdated_below))))
+            .chain(self.stop.as_ref().map(|stop| (STOP, json!(stop))))
             .map(|(key, value)| (key.to_owned(), value.to_string()))
             .collect()
     }
@@ -175,9 +187,7 @@ impl Progress {
     /// Adds the warnings about the rows that `converter` has made.
     pub fn warn_of_rows(&mut self, converter: &Converter) {
         for (subject, text) in converter.warnings() {
-            if subject.starts_with(SOURCE_CHANGE) {
-                self.warn_of_outdated(subject, text);
-            } else if subject == RAW_VALUES || self.warnings.len() < evolve::WARNINGS_MAX {
+            if self.warnings.len() < convert::WARNINGS_MAX {
                 self.warn(subject, text);
             }
         }
@@ -188,96 +198,19 @@ impl Progress {
         self.warn(subject, &text);
     }
 
-    /// Warns of all rows so far, until their source has sent them again.
-    pub(crate) fn warn_of_outdated(&mut self, subject: &str, text: &str) {
-        self.outdated_below = self.next_offsets();
-        self.warn(subject, text);
-    }
-
-    /// Warns that placeholders may have been filled from rows that had missed an update.
-    pub fn warn_of_missed_values(&mut self) {
-        let text = "compaction has removed events before the table had them, so large values that later events leave \
-                    out may be outdated; have Debezium take a snapshot, and then run `chronik table rebuild`";
-        self.warn_of_outdated(&format!("{SOURCE_CHANGE}values"), text);
-    }
-
-    /// Ends a rebuild, after which the table has `rows`. A warning of `before` that reading the records again
-    /// cannot repeat stays as long as its rows may be there. `keeps_rows` says that some rows are of no such record.
-    pub fn inherit_warnings(
-        &mut self,
-        before: &Progress,
-        [old, new]: [&Columns; 2],
-        rows: &Tally,
-        keeps_rows: bool,
-    ) {
-        self.warnings.retain(|subject, _| !subject.starts_with(SOURCE_CHANGE));
-        // The first releases did not store the offsets.
-        self.outdated_below = if before.outdated_below.is_empty() {
-            before.next_offsets()
+    /// Notes whether the next rows are those of a closed table, and warns while earlier ones may have more.
+    pub fn note_closed(&mut self, is_closed: bool, converter: &Converter) {
+        self.is_closed =
+            is_closed && (self.is_closed || self.positions.iter().all(|at| at.next <= Offset::ZERO));
+        if is_closed && !(self.is_closed && converter.is_all_declared()) {
+            self.warn_of(Warning::ClosedLate);
         } else {
-            before.outdated_below.clone()
-        };
-        let has_rows = |index: i32, range| rows.offsets.intersects(PartitionIndex(index), range);
-        let is_outdated = (0..).zip(&self.outdated_below).any(|(index, end)| has_rows(index, 0..*end));
-        let is_ahead = before.divergences.iter().any(|(index, lost)| has_rows(*index, lost.clone()));
-        for (subject, text) in &before.warnings {
-            let stays = match subject.strip_prefix(TYPE_OF) {
-                Some(name) => new.all().iter().any(|column| column.name == name && column.id <= old.last_id),
-                None if subject.starts_with(SOURCE_CHANGE) => is_outdated,
-                None if subject == Warning::Restored.describe().0 => keeps_rows && is_ahead,
-                None if subject == RAW_VALUES => keeps_rows && rows.values(WHOLE) > 0,
-                None => keeps_rows && !subject.starts_with(MISFIT),
-            };
-            if stays {
-                self.warn(subject, text);
-            }
-        }
-        let is_added = |name: &str| !name.starts_with(OWN_PREFIX) && old.named(name).is_none();
-        if keeps_rows && new.fields.iter().any(|column| is_added(&column.name)) {
-            let text = "a rebuild has added columns, which are null in the rows whose records the topic no longer had; \
-                        once those rows are replaced or gone, run `chronik table rebuild`";
-            self.warn("kept rows", text);
-        }
-        if !keeps_rows && !self.upserts.has_placeholders {
-            self.end_warning(Warning::MissedRecords);
+            self.end_warning(Warning::ClosedLate);
         }
     }
 
-    /// Warns if a rebuild from change events has made a column that some rows lack. It does not follow their DDL.
-    pub fn warn_of_unfollowed(&mut self, [old, new]: [&Columns; 2], rows: &Tally) {
-        let mut added = new.fields.iter().filter(|column| !column.name.starts_with(OWN_PREFIX));
-        if added.any(|column| {
-            old.named(&column.name).is_none() && rows.values(&column.name) < rows.values(OFFSET)
-        }) {
-            let text = "a rebuild has added columns that are null in some rows, and cannot tell whether the source has \
-                        renamed them; have Debezium take a snapshot, and then run `chronik table rebuild`";
-            self.warn_of_outdated(&format!("{SOURCE_CHANGE}columns"), text);
-        }
-    }
-
-    pub fn end_warning(&mut self, warning: Warning) {
+    fn end_warning(&mut self, warning: Warning) {
         self.warnings.remove(warning.describe().0);
-    }
-
-    pub fn warns_of(&self, warning: Warning) -> bool {
-        self.warnings.contains_key(warning.describe().0)
-    }
-
-    /// Returns the progress with which a rebuild begins. It has the warnings that reading the topic again cannot end.
-    pub fn anew(&self) -> Progress {
-        let mut progress = Progress {
-            positions: self
-                .positions
-                .iter()
-                .map(|it| if it.next > Offset::ZERO { Position::at(Offset::NONE) } else { *it })
-                .collect(),
-            bad_records: 0,
-            warnings: SortedMap::new(),
-            upserts: self.upserts.anew(),
-            ..self.clone()
-        };
-        Warning::LASTING.into_iter().filter(|it| self.warns_of(*it)).for_each(|it| progress.warn_of(it));
-        progress
     }
 
     /// Returns the offset up to which an upsert table reads a partition again, if it does.

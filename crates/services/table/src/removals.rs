@@ -1,5 +1,5 @@
-//! The rows that a table has removed for good, although its topic may still have their records. A rebuild leaves those
-//! records out, and a verification does not miss them.
+//! The rows that a table has removed for good, although its topic may still have their records. The table that
+//! replaces it leaves those records out, and a verification does not miss them.
 //!
 //! An erasure is remembered by the offsets of its rows, never by their values.
 
@@ -20,6 +20,8 @@ pub struct Removals {
     /// The newest timestamp of a row that retention has removed, in microseconds.
     pub expired_until: Option<i64>,
     pub erasure: Option<Erasure>,
+    /// By partition, how far the tables had read that this one replaces. No removed record below gets a row.
+    pub inherited_below: Vec<i64>,
 }
 
 /// The last erasure.
@@ -43,9 +45,16 @@ pub struct Removed {
     pub erased: Offsets,
     /// As in [`Removals`].
     pub expired_until: Option<i64>,
+    pub inherited_below: Vec<i64>,
 }
 
 impl Removed {
+    /// Whether an earlier table has removed a record's row. A late record that it has never read gets one.
+    pub fn is_inherited(&self, partition: PartitionIndex, offset: Offset, micros: Option<i64>) -> bool {
+        self.inherited_below.get(partition.0 as usize).is_some_and(|end| offset.0 < *end)
+            && self.has(partition, offset, micros)
+    }
+
     /// `micros` is the record's timestamp.
     pub fn has(&self, partition: PartitionIndex, offset: Offset, micros: Option<i64>) -> bool {
         self.erased.contains(partition, offset) || micros.is_some() && micros <= self.expired_until
@@ -71,12 +80,6 @@ impl Offsets {
 
     pub fn contains(&self, partition: PartitionIndex, offset: Offset) -> bool {
         self.0.get(&partition).is_some_and(|own| own.contains(offset.0.cast_unsigned()))
-    }
-
-    /// Whether a partition has an offset in `range`.
-    pub fn intersects(&self, partition: PartitionIndex, range: std::ops::Range<i64>) -> bool {
-        let below = |own: &RoaringTreemap, end: i64| u64::try_from(end - 1).map_or(0, |last| own.rank(last));
-        self.0.get(&partition).is_some_and(|own| below(own, range.end) > below(own, range.start))
     }
 
     /// Stores consecutive offsets as ranges.

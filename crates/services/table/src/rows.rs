@@ -7,7 +7,6 @@
 use chronik_schema::Json;
 use chronik_schema::columns::{NodeId, Sink, TooLarge, Value};
 
-use crate::cast::EXACT_MAX;
 use crate::columns::{Column, ColumnId, Type};
 use crate::evolve::Binding;
 
@@ -195,9 +194,6 @@ impl Rows {
 pub(crate) struct Allowance(usize);
 
 impl Allowance {
-    /// For a row that a table has already.
-    pub(crate) const UNLIMITED: Allowance = Allowance(usize::MAX);
-
     pub(crate) fn of(payload_bytes: usize) -> Allowance {
         Allowance((VALUE_BYTES_BASE + payload_bytes * VALUE_BYTES_PER_BYTE).min(VALUE_BYTES_MAX))
     }
@@ -239,15 +235,12 @@ impl Sink for RowSink<'_> {
     }
 
     fn item(&mut self, node: NodeId) -> Result<(), TooLarge> {
-        let slot = self.binding.slots[node].expect("every list and map has a column");
+        let Some(slot) = self.binding.slots[node] else { return self.allowance.spend(0) };
         self.rows.push_item(slot);
         self.allowance.spend(slot.width)
     }
 
     fn value(&mut self, node: NodeId, value: Value<'_>) -> Result<(), TooLarge> {
-        if matches!(value, Value::Integer(large) if large.unsigned_abs() > EXACT_MAX) {
-            self.is_whole &= !self.binding.small.contains(&node);
-        }
         self.push(node, Some(value))
     }
 

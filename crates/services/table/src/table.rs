@@ -15,7 +15,7 @@ use crate::columns::{self, ColumnId, Columns};
 use crate::manifest::{self, Content, DataFile, Entry, Listed, Manifest, PartitionValue, Spec, Status};
 use crate::metadata::{self, Metadata, Properties, Snapshot, Update};
 use crate::names::Namer;
-use crate::upsert::Hasher;
+use crate::upsert::{Hasher, ROW_KEY};
 
 /// The property with the version of the last commit. See [`crate::names`].
 const VERSION: &str = "chronik.version";
@@ -183,7 +183,9 @@ impl Table {
     }
 
     pub fn hasher(&self) -> Hasher {
-        Hasher::new(&self.metadata.table_uuid)
+        // Chronik 1.0 has indexed such a table by decoded keys. Under another seed, those files count as unindexed.
+        let suffix = if self.columns.named(ROW_KEY).is_some() { "/bytes" } else { "" };
+        Hasher::new(&format!("{}{suffix}", self.metadata.table_uuid))
     }
 
     /// Returns the generator of file names for the next commit.
@@ -311,21 +313,6 @@ impl Table {
         objects.push((snapshot.manifest_list.clone(), list));
         updates.push(Update::Snapshot(snapshot));
         Prepared { objects, updates, manifests }
-    }
-
-    /// Returns the change that removes all files.
-    pub fn emptied(&self) -> Change {
-        Change { removed: self.entries().map(|entry| entry.file.path.clone()).collect(), ..Change::default() }
-    }
-
-    /// Returns the table after a change that is not committed. Its new files are named for the same commit as this one's.
-    ///
-    /// # Errors
-    /// The table has used up the ids for columns.
-    pub fn stage(&self, change: Change) -> Result<Table, Error> {
-        let Prepared { mut updates, manifests, .. } = self.prepare(change, Millis(0), 0);
-        updates.retain(|update| *update != self.next_version());
-        Ok(Table { manifests, ..Table::new(self.metadata.apply(&updates, None, Millis(0)), self.mode)? })
     }
 
     /// Divides the manifests of one kind into those whose entries go into the new one, and those that stay.

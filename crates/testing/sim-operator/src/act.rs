@@ -510,7 +510,7 @@ fn is_forbidden(words: &[&str]) -> bool {
         }
         ["topic", "describe", name, ..]
         | ["consume", name, ..]
-        | ["table", "describe" | "verify" | "drop" | "erase" | "rebuild", name, ..]
+        | ["table", "describe" | "verify" | "drop" | "erase" | "recreate", name, ..]
         | ["schema", "register" | "delete", name, ..] => is_secret(name),
         ["cluster", "status" | "why" | "can-stop" | "features", ..] => words.contains(&"--downgrade"),
         ["cluster" | "elect" | "reassign" | "move-replica" | "subscription", ..]

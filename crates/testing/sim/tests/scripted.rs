@@ -202,26 +202,21 @@ fn every_planted_fault_is_switched_on() {
 }
 
 /// The faults that a script finds, each with the difference that `chronik table verify` must report.
-const TABLE_FAULTS: [(PlantedFault, &str); 3] = [
-    (PlantedFault::KeepPlaceholders, "offset 2 of partition 0 has Debezium's placeholder"),
-    (PlantedFault::CompareKeyBytes, "offset 0 of partition 0 has a row, although a later record"),
-    (PlantedFault::KeepColumnScale, "offset 2 of partition 0 has another value than its record in price"),
-];
+const TABLE_FAULTS: [(PlantedFault, &str); 1] =
+    [(PlantedFault::KeepColumnScale, "offset 1 of partition 0 has another value than its record in price")];
 
 #[test]
 #[cfg(debug_assertions)]
-fn table_verify_finds_wrong_values_and_wrong_keys() {
+fn table_verify_finds_wrong_values() {
     use chronik_types::planted;
 
-    // The update has a wider key, a price with more places, and Debezium's placeholder for a large value.
+    // The second price has more places than its column.
     const SCRIPT: &str = "
         cluster voter+broker
-        chronik topic create posts -p 1 -r 1 -c chronik.table=upsert -c chronik.table.unwrap=debezium \
-            -c chronik.table.interval.ms=100
-        chronik produce posts --file $FILES/inserts.txt --key-separator |
+        chronik topic create posts -p 1 -r 1 -c chronik.table=append -c chronik.table.interval.ms=100 \
+            -c chronik.table.columns=price:decimal(9,2)
+        chronik produce posts --file $FILES/prices.txt
         wait 3000
-        chronik produce posts --file $FILES/update.txt --key-separator |
-        wait 1000
         verify-table posts
         chronik table drop posts --yes";
     quiet_halts();

@@ -1,13 +1,15 @@
 //! Estimates what a change of settings would delete, so that a tool can ask first.
 //!
 //! It resolves each topic's configuration before and after the change, as a broker does. So removing an override,
-//! changing the brokers' default and adding `delete` to the policy all count. It uses only Kafka's requests.
+//! changing the brokers' default and adding `delete` to the policy all count. Only for a table's
+//! retention does it use more than Kafka's requests.
 
 use std::fmt;
 
-use chronik_config::{Layers, TopicConfig};
+use chronik_config::{Layers, TableConfig, TopicConfig};
 use chronik_types::SortedMap;
 
+use crate::table::Table;
 use crate::text::{counted, named, size};
 use crate::{At, Changes, Client, Error, Owner, Setting, Source, Topic, by_topic, sizes, tier};
 
@@ -29,6 +31,8 @@ pub struct Loss {
     compactable: Amount,
     /// The topics of either kind that could not be measured.
     unknown: Vec<String>,
+    /// The tables with rows whose retention becomes shorter.
+    tables: Vec<String>,
 }
 
 /// Offsets, and bytes of one replica.
@@ -52,8 +56,14 @@ impl Loss {
     /// # Errors
     /// The cluster does not answer, or would refuse the changes.
     pub fn of(client: &mut Client, owner: &Owner, changes: &Changes) -> Result<Option<Loss>, Error> {
-        let loss = Loss::estimate(client, owner, changes)?;
-        if loss.shortened.is_empty() && loss.compacted.is_empty() && loss.unknown.is_empty() {
+        let loss = Loss {
+            tables: shortened_tables(client, owner, changes)?,
+            ..Loss::estimate(client, owner, changes)?
+        };
+        if [&loss.shortened, &loss.compacted, &loss.unknown, &loss.tables]
+            .iter()
+            .all(|names| names.is_empty())
+        {
             return Ok(None);
         }
         client.check_settings(owner.clone(), changes.clone())?;
@@ -179,9 +189,26 @@ impl Loss {
     }
 }
 
+/// Returns the tables that may have rows, if the changes shorten their retention. It applies also while they are off.
+fn shortened_tables(client: &mut Client, owner: &Owner, changes: &Changes) -> Result<Vec<String>, Error> {
+    let limit = |value: Option<&String>| value?.trim().parse::<u64>().ok();
+    let new = changes
+        .iter()
+        .rfind(|(key, _)| key == TableConfig::RETENTION)
+        .and_then(|(_, value)| limit(value.as_ref()));
+    let (Owner::Topic(topic), Some(new)) = (owner, new) else { return Ok(Vec::new()) };
+    if limit(client.setting(owner.clone(), TableConfig::RETENTION)?.as_ref()).is_some_and(|old| old <= new) {
+        return Ok(Vec::new());
+    }
+    let mut tables = Table::all(client)?;
+    tables.retain(|one| one.status.topic == *topic && (one.has_topic() || one.status.is_replaced()));
+    tables.retain(|one| one.reported().is_none_or(|status| status.totals.rows > 0 || status.lag > 0));
+    Ok(tables.into_iter().map(|one| one.status.name).collect())
+}
+
 impl fmt::Display for Loss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Loss { shortened, held, expiring, compacted, compactable, unknown, .. } = self;
+        let Loss { shortened, held, expiring, compacted, compactable, unknown, tables } = self;
         let sentences = [
             (
                 shortened,
@@ -194,6 +221,11 @@ impl fmt::Display for Loss {
                 format!("of {compactable}, only the last of each key would stay, and none without a key"),
             ),
             (unknown, "may delete records of", "how many could not be measured".to_owned()),
+            (
+                tables,
+                "shortens the retention of the table",
+                "older rows would go for good, also those that the topic no longer has".to_owned(),
+            ),
         ];
         let sentences = sentences.iter().filter(|(topics, ..)| !topics.is_empty());
         let sentences: Vec<_> = sentences

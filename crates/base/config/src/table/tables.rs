@@ -2,21 +2,23 @@
 
 use super::rows::*;
 
+const GONE: &str = "it is gone, and a table that still has it stops";
+
 keys! { TABLE, Topic;
     "chronik.table", String = "off", OneOf(&["off", "append", "upsert"]), Medium, ClusterWide, internal, Acts,
         "Keeps an Iceberg table of the topic: with a row for each record (append), or for each key (upsert).";
     "chronik.table.interval.ms", Long = "60000", Min(100), Medium, ClusterWide, internal, Acts,
         "How often new records are committed to the table.";
     "chronik.table.value", String = "schema", OneOf(&["schema", "binary", "string"]), Low, ClusterWide, internal, Acts,
-        "How values become columns: by their schema or their members of JSON, or as the one column value.";
+        "How values become columns: by their schema or by the declared columns, or as the one column value.";
     "chronik.table.value.subject", String = null, Any, Low, ClusterWide, internal, Acts,
         "The subject whose schemas decode the values that name none.";
-    "chronik.table.exclude", List = "", Any, Low, ClusterWide, internal, Acts,
-        "The fields that are left out of the table, such as password,customer.email.";
+    "chronik.table.columns", String = "", Columns, Medium, ClusterWide, internal, Acts,
+        "The declared columns, such as item string, price double. `chronik table declare` finds them for plain JSON.";
+    "chronik.table.closed", Boolean = "false", Any, Low, ClusterWide, internal, Acts,
+        "Whether nothing but the declared columns is stored, not even of a bad record.";
     "chronik.table.key", String = "binary", OneOf(&["binary", "string", "schema"]), Low, ClusterWide, internal, Acts,
         "Unless binary, keys are also decoded into the column _kafka_decoded_key.";
-    "chronik.table.unwrap", String = "none", OneOf(&["none", "debezium"]), Low, ClusterWide, internal, Acts,
-        "With debezium, the row is the field after of a change event, and a deletion counts as a tombstone.";
     "chronik.table.bad.records", String = "row", OneOf(&["row", "skip", "stop"]), Low, ClusterWide, internal, Acts,
         "What becomes of a record that cannot be decoded: a row with _kafka_error, nothing, or the partition stops.";
     "chronik.table.retention.ms", Long = "-1", Min(-1), Low, ClusterWide, internal, Acts,
@@ -25,6 +27,10 @@ keys! { TABLE, Topic;
         "For how long a snapshot stays readable after the next one. No query may take longer.";
     "chronik.table.maintenance", Boolean = "true", Any, Low, ClusterWide, internal, Acts,
         "Whether small files are merged and snapshots expire.";
+    "chronik.table.exclude", List = "", Any, Low, ClusterWide, internal, NoMeaning(GONE),
+        "Of Chronik 1.0; a closed declaration replaces it.";
+    "chronik.table.unwrap", String = "none", OneOf(&["none", "debezium"]), Low, ClusterWide, internal, NoMeaning(GONE),
+        "Of Chronik 1.0; Debezium's ExtractNewRecordState replaces it.";
 }
 
 keys! { TABLES, Broker;

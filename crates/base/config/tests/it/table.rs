@@ -180,6 +180,7 @@ fn check_bounds(key: &Key, row: &Row<'_>) {
         | Valid::ThrottledReplicas
         | Valid::ShareOffsetReset
         | Valid::ClientRacks
+        | Valid::Columns
         | Valid::TopicRules => return,
     };
     // Exceptions: Kafka only requires `authorizer.class.name` to be non-null and validates `interval.ms` outside its

@@ -61,7 +61,7 @@ fn the_legacy_api_removes_what_it_leaves_out() {
         ("chronik.value.validation=id", "retention.ms=5"),
         ("confluent.value.schema.validation=true", ""),
         ("chronik.leader.rack=r", ""),
-        ("chronik.table=off chronik.table.unwrap=debezium chronik.grant.table=x", ""),
+        ("chronik.table=off chronik.table.value=string chronik.grant.table=x", ""),
         ("chronik.table.interval.ms=500 chronik.table.snapshot.retention.ms=5", "chronik.table=append"),
         ("chronik.schedule.max.delay.ms=5", "chronik.schedule.target=b"),
         ("chronik.schedule.target=b chronik.grant.schedule=x", "chronik.schedule.delete.on.disable=true"),
@@ -84,8 +84,7 @@ fn the_legacy_api_refuses_a_harmful_removal_and_names_the_command() {
     for (omitted, named) in [
         ("chronik.schedule.target=b", "retention.ms=5"),
         ("chronik.table=append", "retention.ms=5"),
-        ("chronik.table.exclude=password", "chronik.table=append"),
-        ("chronik.table.unwrap=debezium", "chronik.table=upsert"),
+        ("chronik.table.closed=true", "retention.ms=5"),
         ("chronik.table.bad.records=skip", "chronik.table=append"),
         ("chronik.table.maintenance=false", "chronik.table=append"),
         ("chronik.table.snapshot.retention.ms=86400000", "chronik.table=append"),

@@ -1,13 +1,13 @@
 //! Gives the tables the schemas of this node's registry.
 //!
-//! A table shows the names and symbols of every schema that a record names. So where ACLs are enforced, it gets only
-//! the schemas of its own topic, and those that every user may read.
+//! A table gets only those of its topic's own subjects. It shows their names and symbols, so where ACLs are enforced,
+//! the subject that `chronik.table.value.subject` names must be the topic's own too, or one that every user may read.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use chronik_broker_core::cluster::Cluster;
-use chronik_config::{Decoding, TableConfig};
+use chronik_config::TableConfig;
 use chronik_metadata::cluster::ConfigResource;
 use chronik_registry::api::{Access, Right, may_read};
 use chronik_registry::framing::{Identifier, Part};
@@ -22,9 +22,6 @@ use chronik_table_service::{SchemaLookup, SchemaSource};
 use chronik_types::Name;
 use chronik_types::acl::{Operation, ResourceType};
 use futures_util::future::BoxFuture;
-
-const FOREIGN: &str = "it belongs to another topic; register it under a subject of this one, or allow User:* to \
-                       describe the other";
 
 pub(super) struct TableSchemas {
     pub(super) registry: Arc<Registry>,
@@ -45,17 +42,33 @@ impl Access for TableAccess<'_> {
 }
 
 impl TableSchemas {
-    fn may_use(&self, state: &State, (topic, part): (&str, Part), version: &Version, id: Identifier) -> bool {
-        let is_allowed = |version: &Arc<Version>| {
-            // The subject `TOPIC-RECORD`. The name of a record has no hyphen.
+    /// Returns the version that a record names, if it is of `TOPIC-key` or `TOPIC-value`, of `TOPIC-RECORD`, or of
+    /// the `chosen` subject.
+    fn own<'a>(
+        &self,
+        state: &'a State,
+        (topic, part): (&str, Part),
+        chosen: &str,
+        id: Identifier,
+    ) -> Option<&'a Arc<Version>> {
+        let is_own = |version: &&Arc<Version>| {
+            // The name of a record has no hyphen.
             let record =
                 name::plain(&version.subject).strip_prefix(topic).and_then(|rest| rest.strip_prefix('-'));
-            record.is_some_and(|record| !record.contains('-'))
-                || may_read(state, &TableAccess(&self.cluster, topic), version)
+            record.is_some_and(|record| !record.contains('-') && record != "key" && record != "value")
+        };
+        let is_chosen = |version: &&Arc<Version>| {
+            [Identifier::Id(version.id), Identifier::Guid(version.guid)].contains(&id)
+                && part == Part::Value
+                && may_read(state, &TableAccess(&self.cluster, topic), version)
         };
         // Equal schemas have one id, whatever their subjects are.
-        state.version_of_record(topic, part, id, Subjects::OfTopic).is_some()
-            || state.with_id(version.context(), version.id).iter().any(is_allowed)
+        let of_record = || {
+            let version = state.version_of_record(topic, part, id, Subjects::WithTopicPrefix)?;
+            state.with_id(version.context(), version.id).iter().find(is_own)
+        };
+        let of_topic = state.version_of_record(topic, part, id, Subjects::OfTopic);
+        of_topic.or_else(|| state.versions(chosen).iter().find(is_chosen)).or_else(of_record)
     }
 }
 
@@ -74,8 +87,8 @@ impl SchemaSource for TableSchemas {
             };
             let overrides =
                 self.cluster.image().state.config(&ConfigResource::topic(Arc::clone(&topic))).cloned();
-            let config = overrides.map(|own| TableConfig::resolve(&own));
-            let has_framed_keys = config.is_some_and(|it| it.key == Decoding::Schema || it.unwraps_debezium);
+            let chosen =
+                overrides.and_then(|own| TableConfig::resolve(&own).value_subject).unwrap_or_default();
             let lookup = move |part, named: Named<'_>| {
                 let Some(state) = snapshot.as_ref().map(|snapshot| &snapshot.state) else {
                     return Lookup::Unknown;
@@ -84,35 +97,22 @@ impl SchemaSource for TableSchemas {
                     Named::Id(identifier) => identifier,
                     Named::Subject(_) if !is_current => return Lookup::Unknown,
                     Named::Subject(subject) => {
-                        let versions = state.live(subject).rev().map(|one| (one, Identifier::Guid(one.guid)));
+                        let versions = state.live(subject).rev().map(|one| Identifier::Guid(one.guid));
                         let usable =
-                            versions.filter(|(one, id)| self.may_use(state, (&topic, part), one, *id));
-                        return Lookup::Versions(usable.map(|(_, id)| id).collect());
+                            versions.filter(|id| self.own(state, (&topic, part), &chosen, *id).is_some());
+                        return Lookup::Versions(usable.collect());
                     }
                 };
-                // A binary key may begin like the id of any schema.
-                if part == Part::Key
-                    && !has_framed_keys
-                    && state.version_of_record(&topic, part, identifier, Subjects::OfTopic).is_none()
-                {
-                    return if is_current { Lookup::Opaque } else { Lookup::Unknown };
-                }
-                match state.version_to_decode((&topic, part), identifier) {
+                match self.own(state, (&topic, part), &chosen, identifier) {
                     Some(version) if version.has_opaque_payloads() => Lookup::Opaque,
-                    // A later state may have it under the topic's subject.
-                    Some(version) if !self.may_use(state, (&topic, part), version, identifier) => {
-                        if is_current {
-                            Lookup::Unusable(FOREIGN.to_owned())
-                        } else {
-                            Lookup::Unknown
-                        }
-                    }
                     Some(version) => self
                         .registry
                         .parse(state, version)
                         .map_or_else(|error| Lookup::Unusable(error.message), Lookup::Found),
-                    None if is_current => Lookup::Unusable("it is not registered".to_owned()),
-                    None => Lookup::Unknown,
+                    // A later state may have it under the topic's subject.
+                    None if !is_current => Lookup::Unknown,
+                    None if state.version_to_decode((&topic, part), identifier).is_some() => Lookup::Foreign,
+                    None => Lookup::Unusable("it is not registered".to_owned()),
                 }
             };
             Ok(Arc::new(lookup) as SchemaLookup)

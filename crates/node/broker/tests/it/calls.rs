@@ -151,8 +151,8 @@ fn each_change_is_audited_once_also_for_a_super_user_and_without_acls() {
             assert!(world.node.metrics_page().contains(&sample), "{sample}");
         }
         // This node has neither an object store nor a registry.
-        let expected = "DescribeTiering CheckObjectStore MoveKeptSegments DescribeTables PreviewTable CompareTable \
-                        EraseFromTable RewriteTable DropTable WriteRegistry";
+        let expected = "DescribeTiering CheckObjectStore MoveKeptSegments DescribeTables PreviewTable \
+                        DescribeTableColumns CompareTable EraseRows RecreateTable DropTable WriteRegistry";
         assert_eq!(unanswered.join(" "), expected);
     }
 }

@@ -148,12 +148,7 @@ impl Compiler<'_> {
         for (position, (name, field)) in record.fields.iter().enumerate() {
             if !self.is_null(field.ty) {
                 let step = self.step(field.ty, depth + 1)?;
-                let aliases = field.aliases.iter().cloned().collect();
-                let is_filled = field
-                    .default
-                    .as_ref()
-                    .map_or(!matches!(step.how, How::Optional(_)), |own| !own.is_null());
-                fields.push(self.shape.field(Field { aliases, is_filled, ..Field::new(name, step.node) })?);
+                fields.push(self.shape.field(Field::new(name, step.node))?);
                 steps.push((position, step));
             }
         }

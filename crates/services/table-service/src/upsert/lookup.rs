@@ -137,7 +137,7 @@ impl Upsert<'_> {
         keys: Arc<Vec<Key>>,
     ) -> Result<Vec<(Key, u64)>, Failure> {
         let Target { file, deletes, .. } = target;
-        if keys.is_empty() || target.is_purged {
+        if keys.is_empty() {
             return Ok(Vec::new());
         }
         let known = self.cache.files.lock().remove(&file.path);
@@ -271,7 +271,7 @@ impl Upsert<'_> {
             found.extend(search(Arc::clone(hashes)).await);
         }
         if cached.hashes.is_empty() {
-            let columns = self.select(&Hasher::COLUMNS);
+            let columns = self.columns.select_named(&Hasher::COLUMNS);
             let hasher = self.table.hasher();
             let mut scan = files.scan(file, &columns, Vec::new()).await?;
             while let Some(rows) = scan.next().await? {

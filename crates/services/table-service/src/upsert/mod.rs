@@ -1,22 +1,19 @@
-//! Completes a round of an upsert table: deletes the rows that its records replace, and fills in what they leave out.
+//! Completes a round of an upsert table: deletes the rows that its records replace.
 //!
-//! The round has written a row for each record. [`lookup`] finds the older rows of their keys, and [`patch`] writes the
-//! rows with placeholders again. Each delete file names rows of one data file, and no row is named twice. A data file
-//! without a live row is removed.
+//! The round has written a row for each record, and [`lookup`] finds the older rows of their keys. Each delete file names
+//! rows of one data file, and no row is named twice. A data file without a live row is removed.
 
 mod lookup;
-mod patch;
 pub(crate) mod spill;
 
 use std::sync::Arc;
 
-use chronik_table::changes::{Effects, NewRow, Scope};
-use chronik_table::columns::Columns;
+use chronik_table::changes::{Effects, NewRow};
+use chronik_table::columns::{Columns, OFFSET};
 use chronik_table::manifest::{Content, DataFile, Entry};
-use chronik_table::progress::Progress;
 use chronik_table::table::{Change, Table};
-use chronik_table::upsert::{self, Key, Purge, Warning};
-use chronik_types::{SortedMap, SortedSet};
+use chronik_table::upsert::{self, Key};
+use chronik_types::SortedMap;
 use futures_util::future::try_join_all;
 
 use crate::files::CONCURRENT_REQUESTS;
@@ -26,8 +23,6 @@ pub(crate) use lookup::KeyCache;
 
 /// The rows of a row group in a delete file.
 const GROUP_ROWS: usize = 32 << 10;
-/// How many new keys of a round are looked for in the other partitions, besides all deleted ones. A backfill has more.
-const NEW_KEYS_MAX: usize = 10_000;
 
 /// One round of an upsert table.
 pub(crate) struct Upsert<'a> {
@@ -45,15 +40,7 @@ struct Target<'a> {
     deletes: Vec<Arc<Entry>>,
     /// Positions that none of those names.
     positions: Vec<u64>,
-    /// Whether all its rows go, whatever `positions` has.
-    is_purged: bool,
 }
-
-/// The index of a [`Target`], and a position in its file.
-type Place = (usize, u64);
-
-/// The keys of each partition that had no row in it.
-type Unmatched = SortedMap<Scope, Arc<Vec<Key>>>;
 
 /// The data files of a table: the old ones from the smallest on, and then the new ones.
 struct Targets<'a> {
@@ -67,7 +54,7 @@ impl<'a> Targets<'a> {
     /// The files `added` have the new rows of each partition in order, and `counts` of them.
     fn new(table: &'a Table, added: &'a [DataFile], counts: &[u32]) -> Result<Targets<'a>, Failure> {
         let deletes = table.deletes()?;
-        let target = |file, deletes| Target { file, deletes, positions: Vec::new(), is_purged: false };
+        let target = |file, deletes| Target { file, deletes, positions: Vec::new() };
         let mut all: Vec<_> =
             table.data_files().map(|entry| target(&entry.file, deletes.all(entry))).collect();
         all.sort_by_key(|target| target.file.rows);
@@ -83,46 +70,30 @@ impl<'a> Targets<'a> {
         Ok(targets)
     }
 
-    fn place(&self, row: NewRow) -> Place {
+    fn delete(&mut self, row: NewRow) {
         let (first, at) = self.starts.range(..=row).next_back().expect("each new row is in a file");
-        (*at, (row.1 - first.1).into())
-    }
-
-    fn delete(&mut self, (at, position): Place) {
-        self.all[at].positions.push(position);
+        self.all[*at].positions.push((row.1 - first.1).into());
     }
 }
 
 impl Upsert<'_> {
     /// Returns the change of a round that has written the data files `added`.
-    pub(crate) async fn apply(
-        &self,
-        added: Vec<DataFile>,
-        mut effects: Effects,
-        progress: &mut Progress,
-    ) -> Result<Change, Failure> {
+    pub(crate) async fn apply(&self, added: Vec<DataFile>, effects: Effects) -> Result<Change, Failure> {
         let mut targets = Targets::new(self.table, &added, &effects.rows)?;
-        self.purge(&mut targets, effects.purge, progress).await?;
-        effects.patches.retain(|patch| {
-            let (at, position) = targets.place(patch.row);
-            !targets.all[at].is_purged && targets.all[at].positions.binary_search(&position).is_err()
-        });
-        let mut old_rows = patch::old_rows(&effects.patches);
-        if !chronik_types::planted!(KeepReplacedRows) {
-            let unmatched = self.replace(&mut targets, effects.keys, &mut old_rows).await?;
-            if effects.rows.len() > 1
-                && !progress.warns_of(Warning::KeyInTwoPartitions)
-                && self.has_moved_keys(&targets, unmatched, effects.deleted).await?
+        for target in &mut targets.all {
+            if let Some(from) = target.file.partition.and_then(|partition| effects.lost_from.get(&partition))
             {
-                progress.warn_of(Warning::KeyInTwoPartitions);
+                self.purge(target, *from).await?;
             }
         }
-        let patched = self.patch(&targets, &effects.patches, &old_rows, progress).await?;
-        for row in effects.dead.into_iter().chain(effects.patches.iter().map(|patch| patch.row)) {
-            targets.delete(targets.place(row));
+        if !chronik_types::planted!(KeepReplacedRows) {
+            self.replace(&mut targets, effects.keys).await?;
         }
-        let mut change = Change { added: patched, ..Change::default() };
-        targets.all.retain(|target| target.is_purged || !target.positions.is_empty());
+        for row in effects.dead {
+            targets.delete(row);
+        }
+        let mut change = Change::default();
+        targets.all.retain(|target| !target.positions.is_empty());
         for some in targets.all.chunks_mut(CONCURRENT_REQUESTS) {
             for (added, removed) in try_join_all(some.iter_mut().map(|target| self.delete(target))).await? {
                 change.added.extend(added);
@@ -133,107 +104,49 @@ impl Upsert<'_> {
         Ok(change)
     }
 
-    /// Returns those of the own columns with these names that the table has.
-    fn select(&self, names: &[&str]) -> Arc<Columns> {
-        let ids: Vec<_> = names.iter().filter_map(|name| self.columns.own(name).ok()).collect();
-        self.columns.select(&ids)
-    }
-
-    /// Deletes the rows that were truncated or lost. The positions of each target ascend afterwards.
-    async fn purge(
-        &self,
-        targets: &mut Targets<'_>,
-        purge: Purge,
-        progress: &mut Progress,
-    ) -> Result<(), Failure> {
+    /// Deletes a file's rows from the offset `from` on.
+    async fn purge(&self, target: &mut Target<'_>, from: i64) -> Result<(), Failure> {
         let files = &self.tables.files;
-        let columns = self.select(&Purge::COLUMNS);
-        for (at, target) in targets.all.iter_mut().enumerate() {
-            let applies = |partition: &i32| purge.applies_to(*partition, at >= targets.old_count);
-            let Some(partition) = target.file.partition.filter(applies) else { continue };
-            let mut scan = files.scan(target.file, &columns, Vec::new()).await?;
-            let mut first = 0;
-            while let Some(rows) = scan.next().await? {
-                let count = rows.count();
-                let purge = purge.clone();
-                let columns = Arc::clone(&columns);
-                let (selected, has_tie) =
-                    files.compute(move || purge.select(partition, &columns, &rows)).await;
-                target.positions.extend(selected.into_iter().map(|row| (first + row) as u64));
-                first += count;
-                if has_tie {
-                    progress.warn_of(Warning::AmbiguousTruncation);
-                }
-            }
-            // A TRUNCATE of a large table must not keep a number for each of its rows.
-            if target.positions.len() as u64 == target.file.rows {
-                target.positions = Vec::new();
-                target.is_purged = true;
-            } else if !target.positions.is_empty() {
-                let deleted = files.deleted(target.file, &target.deletes).await?;
-                target.positions.retain(|position| deleted.binary_search(position).is_err());
-            }
+        let offsets = self.columns.own(OFFSET)?;
+        let deleted = files.deleted(target.file, &target.deletes).await?;
+        let mut scan = files.scan(target.file, &self.columns.select_named(&[OFFSET]), Vec::new()).await?;
+        let mut first = 0;
+        while let Some(rows) = scan.next().await? {
+            let lost = rows
+                .integers(offsets)
+                .filter(|(_, offset)| *offset >= from)
+                .map(|(row, _)| (first + row) as u64);
+            target.positions.extend(lost.filter(|position| deleted.binary_search(position).is_err()));
+            first += rows.count();
         }
         Ok(())
     }
 
-    /// Whether a key that had no row in its own partition has one that stays in another.
-    async fn has_moved_keys(
-        &self,
-        targets: &Targets<'_>,
-        unmatched: Unmatched,
-        deleted: Vec<Key>,
-    ) -> Result<bool, Failure> {
-        let choose = move || {
-            let all = unmatched.range(Some(0)..).flat_map(|(_, keys)| keys.iter().copied());
-            let (mut chosen, new): (Vec<_>, Vec<_>) = all.partition(|key| deleted.binary_search(key).is_ok());
-            chosen.extend(new.iter().step_by(new.len().div_ceil(NEW_KEYS_MAX).max(1)));
-            chosen.sort_unstable();
-            chosen.dedup();
-            Arc::new(chosen)
-        };
-        let keys = self.tables.files.compute(choose).await;
-        for some in targets.all[..targets.old_count].chunks(CONCURRENT_REQUESTS) {
-            let found = try_join_all(some.iter().map(|target| self.find(target, Arc::clone(&keys)))).await?;
-            for (target, found) in some.iter().zip(found).filter(|(_, found)| !found.is_empty()) {
-                let gone: SortedSet<_> = target.positions.iter().collect();
-                if found.iter().any(|(_, position)| !gone.contains(position)) {
-                    return Ok(true);
-                }
-            }
-        }
-        Ok(false)
-    }
-
-    /// Deletes the older rows of `keys`, and notes the places of those that `old_rows` asks for.
+    /// Deletes the older rows of `keys`.
     ///
     /// A key has one row in a partition, and one that changes often has it in a small file. So the files are searched
     /// in growing groups, each for the keys that are not found yet.
     async fn replace(
         &self,
         targets: &mut Targets<'_>,
-        keys: SortedMap<Scope, Vec<Key>>,
-        old_rows: &mut patch::OldRows,
-    ) -> Result<Unmatched, Failure> {
+        keys: SortedMap<i32, Vec<Key>>,
+    ) -> Result<(), Failure> {
         let mut keys: SortedMap<_, _> =
-            keys.into_iter().map(|(scope, keys)| (scope, Arc::new(keys))).collect();
-        let is_by_partition = !keys.contains_key(&None);
-        let scope = |target: &Target<'_>| target.file.partition.filter(|_| is_by_partition);
+            keys.into_iter().map(|(index, keys)| (Some(index), Arc::new(keys))).collect();
         let mut start = 0;
         while start < targets.old_count {
             let group = start..targets.old_count.min(start + start.clamp(1, CONCURRENT_REQUESTS));
             start = group.end;
-            let searches = targets.all[group.clone()]
-                .iter()
-                .map(|target| self.find(target, keys.get(&scope(target)).cloned().unwrap_or_default()));
+            let searches = targets.all[group.clone()].iter().map(|target| {
+                self.find(target, keys.get(&target.file.partition).cloned().unwrap_or_default())
+            });
             let results = try_join_all(searches).await?;
             for (at, mut found) in group.zip(results) {
-                let scope = scope(&targets.all[at]);
-                for (key, position) in &found {
-                    targets.delete((at, *position));
-                    old_rows.entry((scope, *key)).and_modify(|place| *place = Some((at, *position)));
-                }
-                if let Some(left) = keys.get_mut(&scope).filter(|_| is_by_partition && !found.is_empty()) {
+                let target = &mut targets.all[at];
+                target.positions.extend(found.iter().map(|(_, position)| *position));
+                if !found.is_empty()
+                    && let Some(left) = keys.get_mut(&target.file.partition)
+                {
                     let mut own = std::mem::take(left);
                     let subtract = move || {
                         found.sort_unstable();
@@ -245,7 +158,7 @@ impl Upsert<'_> {
                 }
             }
         }
-        Ok(keys)
+        Ok(())
     }
 
     /// Writes the delete file of a target. Returns the files to add, and the paths of those to remove.
@@ -255,12 +168,10 @@ impl Upsert<'_> {
         let mut own = std::mem::take(&mut target.deletes);
         own.retain(|entry| entry.file.target.is_some());
         let mut positions = std::mem::take(&mut target.positions);
-        if !target.is_purged {
-            own.sort_by_key(|entry| entry.file.rows);
-            let counts: Vec<_> = own.iter().map(|entry| entry.file.rows).collect();
-            own.truncate(upsert::absorbed_deletes(positions.len() as u64, &counts, data.rows));
-            positions.extend(files.deleted(data, &own).await?);
-        }
+        own.sort_by_key(|entry| entry.file.rows);
+        let counts: Vec<_> = own.iter().map(|entry| entry.file.rows).collect();
+        own.truncate(upsert::absorbed_deletes(positions.len() as u64, &counts, data.rows));
+        positions.extend(files.deleted(data, &own).await?);
         let sort = move || {
             positions.sort_unstable();
             positions.dedup();
@@ -268,7 +179,7 @@ impl Upsert<'_> {
         };
         let positions = files.compute(sort).await;
         let mut removed: Vec<_> = own.iter().map(|entry| entry.file.path.clone()).collect();
-        if target.is_purged || positions.len() as u64 == data.rows {
+        if positions.len() as u64 == data.rows {
             removed.push(data.path.clone());
             return Ok((Vec::new(), removed));
         }

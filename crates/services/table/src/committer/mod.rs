@@ -110,7 +110,7 @@ pub enum Job {
     Merge(Merges),
     Sweep,
     Verify,
-    /// An erasure or a rebuild. Rounds wait for it.
+    /// An erasure. Rounds wait for it.
     Edit,
 }
 

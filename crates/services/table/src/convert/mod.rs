@@ -2,32 +2,28 @@
 //!
 //! The value's fields are the first columns, and Chronik's own the last. A record that cannot be decoded leaves nothing
 //! of its value in any column, and a value that its column cannot hold costs only that field. A schema adds columns
-//! only once a record has matched it.
+//! only once a record has matched it, and plain JSON never does.
 
-mod carry;
 mod payload;
 #[cfg(test)]
 mod tests;
 
 use std::sync::Arc;
 
-use chronik_config::{BadRecords, Decoding, TableConfig, TableMode};
+use chronik_config::{BadRecords, ColumnType, Decoding, TableConfig, TableMode};
 use chronik_records::batch::Record;
 use chronik_registry::framing::{Identifier, Part};
-use chronik_schema::columns::{Field, MICROS, Node, NodeId, Shape, TooLarge, Value};
-use chronik_schema::json::Nesting;
+use chronik_schema::columns::{Field, MICROS, Node, Shape, TooLarge, Value};
 use chronik_schema::{Json, Schema};
-use chronik_types::{Millis, PartitionIndex};
+use chronik_types::{Millis, PartitionIndex, SortedMap};
 
 use crate::cell::Cell;
 use crate::columns::{self, Column, Columns, Primitive, Type};
-use crate::evolve::{Binding, Evolver, MISFIT, Names};
-use crate::exclude::{Excluded, TOO_NESTED};
-use crate::place::{Placer, SEE_EXTRA};
+use crate::evolve::{Author, Evolver, Names, add_declared};
+use crate::place::Placer;
 use crate::rows::{Allowance, Parent, RowSink, Rows, Slot};
-pub use carry::RetypeError;
-pub(crate) use payload::Signature;
-use payload::{Payload, Reader, Readers};
+pub(crate) use payload::without_envelope;
+use payload::{Payload, Reader, Readers, Source};
 
 /// The limit on a record's headers: in memory, a header of two bytes takes about a hundred.
 const HEADERS_MAX: usize = 10_000;
@@ -35,8 +31,10 @@ const ERROR_CHARS_MAX: usize = 1000;
 /// The column of a value that is no struct.
 pub(crate) const WHOLE: &str = "value";
 
-/// The subject of the warning about values in that column.
-pub(crate) const RAW_VALUES: &str = "raw values";
+/// The most warnings about columns. They leave room for those about rows.
+pub(crate) const WARNINGS_MAX: usize = 10;
+/// The error of each bad record in a closed table: a decoder's may quote the record.
+const UNQUOTED: &str = "the record is bad, and a closed table keeps nothing of it";
 
 /// The columns that every table has, by their nodes in [`Layout::new`]. The headers take four nodes.
 const OWN: [(&str, Option<Primitive>); 8] = [
@@ -65,6 +63,8 @@ pub enum Lookup {
     Versions(Vec<Identifier>),
     /// Clients transform the payloads after they are serialized, so these stay binary.
     Opaque,
+    /// It is registered, but under no subject of the topic.
+    Foreign,
     /// The record is bad, for this reason.
     Unusable(String),
     /// The registry has to catch up before it can tell.
@@ -79,10 +79,8 @@ pub type Schemas<'a> = &'a dyn Fn(Part, Named<'_>) -> Lookup;
 pub struct Converted {
     pub has_row: bool,
     pub is_bad: bool,
-    /// The first letter of a change event's `op`.
-    pub op: Option<u8>,
-    /// When Debezium made that event.
-    pub event_micros: Option<i64>,
+    /// Whether the row has `_kafka_extra`.
+    pub has_extra: bool,
 }
 
 /// Why a record was not converted.
@@ -102,8 +100,6 @@ pub struct Converter {
     keys: Readers,
     values: Readers,
     layout: Layout,
-    /// Whether a row has a value that is neither of a schema nor an object of JSON.
-    has_raw_values: bool,
 }
 
 /// The columns, as they change.
@@ -113,17 +109,20 @@ struct Layout {
     /// A copy of `top` after the last row.
     columns: Arc<Columns>,
     own: Vec<Slot>,
-    excluded: Excluded,
+    keeps_key: bool,
+    keeps_headers: bool,
+    /// By subject.
+    warnings: SortedMap<String, String>,
 }
 
 /// What is known of a row, and not yet in its columns.
 #[derive(Default)]
 struct Row {
-    /// The value's fields, and Chronik's own. Each is a struct or null.
+    /// The value's fields as a struct, and the decoded key.
     fields: Cell,
-    own: Cell,
+    key: Cell,
+    has_schema: bool,
     errors: Vec<String>,
-    is_tombstone: bool,
     converted: Converted,
 }
 
@@ -132,81 +131,69 @@ pub fn micros(timestamp: Millis) -> Option<i64> {
     timestamp.0.checked_mul(1000).filter(|micros| timestamp != Millis::NONE && MICROS.contains(micros))
 }
 
-fn add(shape: &mut Shape, node: Node) -> NodeId {
-    shape.nodes.push(node);
-    shape.nodes.len() - 1
-}
-
 /// Returns the shape of a struct whose only field has this shape.
 fn wrapped(mut shape: Shape, name: &str) -> Shape {
     let field = Field::new(name, shape.root);
-    shape.root = add(&mut shape, Node::Struct(vec![field]));
+    shape.root = shape.nodes.len();
+    shape.nodes.push(Node::Struct(vec![field]));
     shape
 }
 
 impl Columns {
     /// Returns the columns of a table without records.
     pub fn initial() -> Columns {
-        Arc::unwrap_or_clone(Layout::new(&Arc::default()).columns)
+        Arc::unwrap_or_clone(Layout::new(&Arc::default()).expect("no column is in the way").columns)
     }
 }
 
 impl Converter {
-    pub fn new(columns: &Arc<Columns>, config: TableConfig) -> Converter {
-        let mut layout = Layout { excluded: Excluded::new(&config.excluded), ..Layout::new(columns) };
-        layout.evolver.follows_source = config.unwraps_debezium && config.mode == Some(TableMode::Upsert);
+    /// Begins with a table's columns, and adds those of its declaration.
+    ///
+    /// # Errors
+    /// How the declaration contradicts the columns.
+    pub fn new(columns: &Arc<Columns>, config: TableConfig) -> Result<Converter, String> {
+        let mut layout = Layout::new(columns)?;
+        let declaration = config.declaration()?;
+        let mut shape = Shape::default();
+        shape.root = add_declared(&mut shape, &ColumnType::Struct(declaration.columns));
+        layout.evolver.bind(&mut layout.top, &shape, Author::Declaration, Names::Writer)?;
+        layout.publish();
+        if config.is_closed {
+            layout.evolver.is_closed = true;
+            layout.keeps_key = declaration.keeps_key;
+            layout.keeps_headers = declaration.keeps_headers;
+        }
         let subject = config.value_subject.clone().filter(|subject| !subject.is_empty());
-        let mut fields = columns.fields.iter().filter(|column| Names::Writer.has(column));
-        let is_raw =
-            |column: &Column| column.name == WHOLE && column.ty == Type::Primitive(Primitive::Binary);
-        Converter {
-            has_raw_values: fields.next().is_some_and(is_raw) && fields.next().is_none(),
+        Ok(Converter {
             keys: Readers::new(Part::Key, None),
             values: Readers::new(Part::Value, subject),
             config,
             layout,
-        }
+        })
     }
 
-    /// Returns the columns that all rows so far fit, after [`Rows::settle`]. The pointer changes only if they do.
+    /// Returns the columns that all rows so far fit. The pointer changes only if they do.
     pub fn columns(&self) -> &Arc<Columns> {
         &self.layout.columns
     }
 
+    /// Whether the declaration has all columns of the values, at all depths.
+    pub(crate) fn is_all_declared(&self) -> bool {
+        let Layout { top, evolver, .. } = &self.layout;
+        let fields = top.iter().filter(|column| Names::Writer.has(column)).cloned().collect();
+        Columns { fields, last_id: evolver.last_id }
+            .all()
+            .iter()
+            .all(|one| evolver.declared.contains(&one.id))
+    }
+
     /// Returns the subjects and texts of the warnings about the rows so far.
     pub(crate) fn warnings(&self) -> impl Iterator<Item = (&str, &str)> {
-        let has_fields =
-            self.layout.top.iter().any(|column| Names::Writer.has(column) && column.name != WHOLE);
-        let raw = "some records are neither of a schema nor an object of JSON, so their fields are null, and their bytes \
-                   are in the column value; have their producer send objects";
-        let of_columns = self.layout.evolver.warnings.iter().map(|(subject, text)| (&**subject, &**text));
-        of_columns.chain((self.has_raw_values && has_fields).then_some((RAW_VALUES, raw)))
-    }
-
-    /// Decodes a record's key, whatever `chronik.table.key` is. One that cannot be decoded is [`Cell::Binary`].
-    ///
-    /// # Errors
-    /// Its schema is not known yet.
-    pub(crate) fn key(
-        &mut self,
-        record: &Record<'_>,
-        schemas: Schemas<'_>,
-    ) -> Result<(Cell, Signature), Halt> {
-        let found = self.keys.find(Decoding::Schema, record, schemas);
-        match found.and_then(|key| key.map(|mut key| Ok((key.cell()?, key.reader.signature))).transpose()) {
-            Ok(Some(((cell, None), signature))) => Ok((cell, signature)),
-            Ok(_) | Err(Halt::Bad(_)) => Ok((
-                record.key.map_or(Cell::Null, |bytes| Cell::Binary(bytes.to_vec())),
-                Signature::default(),
-            )),
-            Err(halt) => Err(halt),
-        }
-    }
-
-    /// Sets one of Chronik's own columns in the last row, and adds that column if the table lacks it.
-    pub fn annotate(&mut self, rows: &mut Rows, name: &'static str, ty: Primitive, value: Value<'_>) {
-        self.layout.annotate(rows, name, ty, value);
-        self.layout.publish();
+        let strays = "some records name a schema of another subject, and are bad records; if they belong here, register \
+                      it under a subject of this topic, and run `chronik table recreate`";
+        let of_columns = self.layout.warnings.iter().map(|(subject, text)| (&**subject, &**text));
+        of_columns
+            .chain((self.keys.has_strays || self.values.has_strays).then_some(("other subjects", strays)))
     }
 
     /// Adds a record's row to `rows`, if it has one. With `damage` the record counts as bad for that reason.
@@ -224,18 +211,22 @@ impl Converter {
             damage.map_or_else(|| self.decode(rows, record, schemas), |damage| Err(Halt::Bad(damage)));
         let layout = &mut self.layout;
         layout.publish();
+        let outcome = match outcome {
+            Err(Halt::Bad(_)) if self.config.is_closed => Err(Halt::Bad(UNQUOTED.to_owned())),
+            other => other,
+        };
         let row = match (outcome, self.config.bad_records) {
             (Ok(row), _) => row,
             (Err(Halt::Bad(error)), BadRecords::Row | BadRecords::Skip) => {
                 let has_row = self.config.bad_records == BadRecords::Row;
                 rows.add_rows(has_row.into(), layout.evolver.width);
-                let converted = Converted { has_row, is_bad: true, ..Converted::default() };
-                Row { errors: vec![error], is_tombstone: record.value.is_none(), converted, ..Row::default() }
+                let converted = Converted { has_row, is_bad: true, has_extra: false };
+                Row { errors: vec![error], converted, ..Row::default() }
             }
             (Err(halt), _) => return Err(halt),
         };
         if row.converted.has_row {
-            layout.add_own(rows, (partition, record), row.is_tombstone);
+            layout.add_own(rows, partition, record);
             layout.add_errors(rows, &row.errors, record.value);
         }
         Ok(row.converted)
@@ -243,43 +234,29 @@ impl Converter {
 
     /// Begins a row with the decoded key and value. After an error there is none.
     fn decode(&mut self, rows: &mut Rows, record: &Record<'_>, schemas: Schemas<'_>) -> Result<Row, Halt> {
-        let Converter { config, keys, values, layout, has_raw_values } = self;
+        let Converter { config, keys, values, layout } = self;
         let is_upsert = config.mode == Some(TableMode::Upsert);
+        let mut row = Row::default();
+        if is_upsert && record.key.is_none() {
+            return Err(Halt::Bad("the record has no key".to_owned()));
+        } else if is_upsert && record.value.is_none() {
+            return Ok(row);
+        } else if record.headers.len() > HEADERS_MAX {
+            return Err(Halt::Bad(format!("the record has more than {HEADERS_MAX} headers")));
+        }
         let mut value = values.find(config.value, record, schemas)?;
-        let mut row = Row { is_tombstone: value.is_none(), ..Row::default() };
-        let mut event = Cell::Null;
-        if let Some(value) = value.as_mut().filter(|_| config.unwraps_debezium) {
-            event = row.read_event(value)?;
-        }
-        match row.converted.op {
-            Some(b't' | b'm') if is_upsert => return Ok(row),
-            _ if is_upsert && record.key.is_none() => {
-                return Err(Halt::Bad("the record has no key".to_owned()));
-            }
-            _ if is_upsert && row.is_tombstone => return Ok(row),
-            _ if record.headers.len() > HEADERS_MAX => {
-                return Err(Halt::Bad(format!("the record has more than {HEADERS_MAX} headers")));
-            }
-            _ => {}
-        }
         if config.key != Decoding::Binary
-            && let Some(mut key) = keys.find(config.key, record, schemas)?
+            && layout.keeps_key
+            && let Some(key) = keys.find(config.key, record, schemas)?
         {
-            let cell = key.cell()?.0;
-            layout.bind(key.reader, |layout, shape, age| {
-                layout.declare(wrapped(shape, columns::DECODED_KEY), age, Names::Own)
-            });
-            layout.grow_own(&mut row, columns::DECODED_KEY, cell, key.reader);
+            if key.reader.source != Source::Unknown {
+                row.key = key.cell()?.0;
+                layout.bind(key.reader, Some(columns::DECODED_KEY), Names::Own)?;
+            } else if layout.columns.named(columns::DECODED_KEY).is_some() {
+                row.key = key.object().or_else(|_| key.cell().map(|(bytes, _)| bytes))?;
+            }
         }
         match &mut value {
-            Some(value) if config.unwraps_debezium => {
-                layout.bind(value.reader, |layout, shape, age| layout.declare_event(shape, age, !is_upsert));
-                layout.grow(&mut row, Names::Writer, value.reader.shape().is_none());
-                if !is_upsert {
-                    layout.grow_own(&mut row, columns::EVENT, event, value.reader);
-                }
-                rows.add_rows(1, layout.evolver.width);
-            }
             Some(value) => layout.begin_row(rows, &mut row, value)?,
             None => rows.add_rows(1, layout.evolver.width),
         }
@@ -288,8 +265,6 @@ impl Converter {
             rows.pop(&layout.top);
             return Err(Halt::Bad(TooLarge::PROBLEM.to_owned()));
         }
-        *has_raw_values |=
-            value.as_ref().is_some_and(|value| value.reader.is_raw() && !value.bytes.is_empty());
         if let Some(name) = value.and_then(|value| value.reader.name.as_ref()) {
             layout.annotate(rows, columns::SCHEMA, Primitive::String, Value::Bytes(name.as_bytes()));
         }
@@ -298,36 +273,8 @@ impl Converter {
     }
 }
 
-impl Row {
-    fn read(&mut self, value: &mut Payload<'_>) -> Result<Cell, Halt> {
-        let (cell, omitted) = value.cell()?;
-        self.errors.extend(omitted.map(str::to_owned));
-        Ok(cell)
-    }
-
-    /// Takes the row out of a change event, and returns the rest.
-    fn read_event(&mut self, value: &mut Payload<'_>) -> Result<Cell, Halt> {
-        let bad = |problem: &str| Err(Halt::Bad(problem.to_owned()));
-        let mut event = self.read(value)?;
-        let Some(Cell::String(op)) = event.get("op") else {
-            return bad("the value is no change event of Debezium, which has the fields after and op");
-        };
-        let time = |name, unit| {
-            if let Some(Cell::Integer(count)) = event.get(name) { count.checked_mul(unit) } else { None }
-        };
-        self.converted.op = op.bytes().next();
-        self.converted.event_micros = time("ts_us", 1).or_else(|| time("ts_ms", 1000));
-        self.is_tombstone = self.converted.op == Some(b'd');
-        self.fields = event.take("after");
-        match (&self.fields, self.converted.op) {
-            (Cell::Struct(_), _) | (Cell::Null, Some(b'd' | b't' | b'm')) => Ok(event),
-            _ => bad("the change event is no deletion, and has no row in its field after"),
-        }
-    }
-}
-
 impl Layout {
-    fn new(columns: &Arc<Columns>) -> Layout {
+    fn new(columns: &Arc<Columns>) -> Result<Layout, String> {
         let header = OWN.len() + 2;
         let mut nodes: Vec<_> =
             OWN.iter().map(|(_, ty)| ty.map_or(Node::List(header), Node::Primitive)).collect();
@@ -338,13 +285,25 @@ impl Layout {
         ));
         let mut top = columns.fields.clone();
         let mut evolver = Evolver::new(columns);
-        let binding =
-            evolver.declare(&mut top, &Shape { nodes, root: header + 1, ..Shape::default() }, 0, Names::Own);
-        let own = binding.slots.into_iter().flatten().collect();
-        let mut layout =
-            Layout { top, evolver, columns: Arc::clone(columns), own, excluded: Excluded::default() };
+        let shape = Shape { nodes, root: header + 1, ..Shape::default() };
+        let own = evolver
+            .bind(&mut top, &shape, Author::Chronik, Names::Own)?
+            .slots
+            .into_iter()
+            .flatten()
+            .collect();
+        let columns = Arc::clone(columns);
+        let mut layout = Layout {
+            top,
+            evolver,
+            columns,
+            own,
+            keeps_key: true,
+            keeps_headers: true,
+            warnings: SortedMap::new(),
+        };
         layout.publish();
-        layout
+        Ok(layout)
     }
 
     fn publish(&mut self) {
@@ -353,64 +312,47 @@ impl Layout {
         }
     }
 
-    /// Has `declare` give the table the columns of a reader's schema, unless it has them.
-    fn bind(&mut self, reader: &mut Reader, declare: impl FnOnce(&mut Layout, Shape, i32) -> Binding) {
-        if reader.binding.as_ref().is_none_or(|(generation, _)| *generation != self.evolver.generation)
-            && let Some(shape) = reader.shape()
-        {
-            // A schema that was seen before is not the newest, whether or not it has an id.
-            let binding =
-                declare(self, shape.clone(), if reader.binding.is_some() { 1 } else { reader.age() });
-            reader.binding = Some((self.evolver.generation, binding));
+    fn warn(&mut self, subject: String, text: String) {
+        if self.warnings.len() < WARNINGS_MAX {
+            self.warnings.entry(subject).or_insert(text);
         }
     }
 
-    fn declare(&mut self, mut shape: Shape, age: i32, names: Names) -> Binding {
-        let root = shape.root;
-        self.excluded.prune_shape(&mut shape, root);
-        let binding = self.evolver.declare(&mut self.top, &shape, age, names);
-        Binding { is_direct: binding.is_direct && self.excluded.is_empty(), ..binding }
+    /// Gives the table the columns of a reader's schema, unless it has them: those of its fields, or the one `whole`.
+    fn bind(&mut self, reader: &mut Reader, whole: Option<&str>, names: Names) -> Result<(), Halt> {
+        if reader.binding.is_none() {
+            let shape = reader.shape().clone();
+            let shape = if let Some(name) = whole { wrapped(shape, name) } else { shape };
+            reader.binding = Some(self.evolver.bind(&mut self.top, &shape, reader.author(), names));
+        }
+        let Some(Err(why)) = &reader.binding else { return Ok(()) };
+        let text = format!(
+            "records whose schema the table cannot follow are bad records, since {why}; go back to the earlier schema, \
+             or choose the types of a new table with `chronik table recreate --columns ...`"
+        );
+        self.warn(format!("schema: {why}"), text);
+        Err(Halt::Bad(format!("the table cannot follow the record's schema: {why}")))
     }
 
-    fn declare_event(&mut self, mut event: Shape, age: i32, keeps_rest: bool) -> Binding {
-        let mut row = event.clone();
-        row.root = add(&mut row, Node::Struct(Vec::new()));
-        if let Node::Struct(fields) = &mut event.nodes[event.root]
-            && let Some(at) = fields
-                .iter()
-                .position(|one| one.name == "after" && matches!(row.nodes[one.node], Node::Struct(_)))
-        {
-            row.root = fields.remove(at).node;
-        }
-        let binding = self.declare(row, age, Names::Writer);
-        if keeps_rest {
-            self.declare(wrapped(event, columns::EVENT), age, Names::Own);
-        }
-        binding
-    }
-
-    /// Removes what is left out from a row's fields, and makes the columns hold the rest.
-    fn grow(&mut self, row: &mut Row, names: Names, infers: bool) {
-        let cell = if names == Names::Own { &mut row.own } else { &mut row.fields };
-        if self.excluded.prune(cell, Nesting::default()).is_err() {
-            row.errors.push(TOO_NESTED.to_owned());
-        }
-        if let Cell::Struct(fields) = cell {
-            self.evolver.grow(&mut self.top, fields, names, infers);
-        }
-    }
-
-    fn grow_own(&mut self, row: &mut Row, name: &str, cell: Cell, reader: &Reader) {
-        let mut fields =
-            if let Cell::Struct(fields) = std::mem::take(&mut row.own) { fields } else { Vec::new() };
-        fields.push((name.to_owned(), cell));
-        row.own = Cell::Struct(fields);
-        self.grow(row, Names::Own, reader.shape().is_none());
+    /// Whether a value without a schema is stored as it is, because nothing has given the table other columns.
+    fn stores_bytes(&self) -> bool {
+        let is_raw =
+            |column: &Column| column.name == WHOLE && column.ty == Type::Primitive(Primitive::Binary);
+        self.evolver.declared.is_empty()
+            && !self.evolver.is_closed
+            && self.top.iter().all(|column| is_raw(column) || Names::Own.has(column))
     }
 
     /// Begins a row. The value goes straight into the columns if they take it as it is, and otherwise into `row`.
     fn begin_row(&mut self, rows: &mut Rows, row: &mut Row, value: &mut Payload<'_>) -> Result<(), Halt> {
-        if let Some(binding) = value.direct(self.evolver.generation) {
+        if value.reader.source == Source::Unknown && !self.stores_bytes() {
+            row.fields = value.object()?;
+            rows.add_rows(1, self.evolver.width);
+            return Ok(());
+        }
+        if let Some(Ok(binding)) = &value.reader.binding
+            && binding.is_direct
+        {
             rows.add_rows(1, self.evolver.width);
             let mut sink = RowSink::new(rows, binding, value.bytes);
             let read = value.read(&mut sink);
@@ -418,23 +360,24 @@ impl Layout {
                 return read.inspect_err(|_| rows.pop(&self.top));
             }
             rows.pop(&self.top);
-            value.reader.binding.iter_mut().for_each(|(_, binding)| binding.is_direct = false);
+            value.reader.binding.iter_mut().flatten().for_each(|binding| binding.is_direct = false);
         }
-        let has_fields =
-            value.reader.shape().is_none_or(|shape| matches!(shape.nodes[shape.root], Node::Struct(_)));
-        row.fields = match row.read(value)? {
-            Cell::Struct(fields) if has_fields => Cell::Struct(fields),
+        let shape = value.reader.shape();
+        let whole = if let Node::Struct(_) = shape.nodes[shape.root] { None } else { Some(WHOLE) };
+        let (cell, omitted) = value.cell()?;
+        row.has_schema = true;
+        row.fields = match cell {
+            _ if whole.is_some() => Cell::Struct(vec![(WHOLE.to_owned(), cell)]),
             Cell::Branch(branch) => Cell::Struct(vec![*branch]),
-            whole => Cell::Struct(vec![(WHOLE.to_owned(), whole)]),
+            Cell::Struct(_) | Cell::Null => cell,
+            _ => return Err(Halt::Bad("the value is no object, although its schema says so".to_owned())),
         };
-        self.bind(value.reader, |layout, shape, age| {
-            layout.declare(if has_fields { shape } else { wrapped(shape, WHOLE) }, age, Names::Writer)
-        });
-        self.grow(row, Names::Writer, value.reader.shape().is_none());
-        for error in &row.errors {
+        self.bind(value.reader, whole, Names::Writer)?;
+        if let Some(why) = omitted {
             let text =
-                format!("some rows lack a part of their record, because {error}: find them by _kafka_error");
-            self.evolver.warn(error.clone(), text);
+                format!("some rows lack a part of their record, because {why}; find them by _kafka_error");
+            self.warn(why.to_owned(), text);
+            row.errors.push(why.to_owned());
         }
         rows.add_rows(1, self.evolver.width);
         Ok(())
@@ -442,58 +385,66 @@ impl Layout {
 
     /// Puts the cells of `row` into the last row, and adds an error for those that do not fit.
     fn place(&mut self, rows: &mut Rows, row: &mut Row, allowance: Allowance) -> Result<(), TooLarge> {
-        if matches!((&row.fields, &row.own), (Cell::Null, Cell::Null)) {
+        if matches!((&row.fields, &row.key), (Cell::Null, Cell::Null)) {
             return Ok(());
         }
+        let is_closed = self.evolver.is_closed;
         let mut placer = Placer::new(rows, allowance);
-        for (cell, names) in [(&row.fields, Names::Writer), (&row.own, Names::Own)] {
-            if let Cell::Struct(fields) = cell {
-                placer.fields(&self.top, fields, Parent::Row, names)?;
-            }
+        placer.prints = true;
+        if row.key != Cell::Null {
+            let key = [(columns::DECODED_KEY.to_owned(), std::mem::take(&mut row.key))];
+            placer.fields(&self.top, &key, Parent::Row, Names::Own)?;
+        }
+        placer.prints = row.has_schema;
+        placer.only = is_closed.then_some(&self.evolver.declared);
+        if let Cell::Struct(fields) = &row.fields {
+            placer.fields(&self.top, fields, Parent::Row, Names::Writer)?;
         }
         let (extra, misfits) = placer.finish();
         for (name, why) in misfits {
-            row.errors.push(format!("{name} {why}: {SEE_EXTRA}"));
+            row.errors.push(format!("{name} {why}{}", if is_closed { "" } else { ": see _kafka_extra" }));
             let text = format!(
-                "the column {name} is null where its value {why}: those rows have _kafka_error, and the value in \
-                 _kafka_extra; if the field has another type now, run `chronik table rebuild --retype {}`",
-                name.split('.').next().unwrap_or_default()
+                "the column {name} is null where its value {why}; find those rows by _kafka_error, or choose another \
+                 type with `chronik table recreate --columns ...`"
             );
-            self.evolver.warn(format!("{MISFIT}{name}"), text);
+            self.warn(format!("column {name}"), text);
         }
-        if !extra.is_empty() {
+        if !extra.is_empty() && !is_closed {
             let text = Json::from(extra).to_string();
             self.annotate(rows, columns::EXTRA, Primitive::String, Value::Bytes(text.as_bytes()));
+            row.converted.has_extra = true;
         }
         Ok(())
     }
 
     fn annotate(&mut self, rows: &mut Rows, name: &str, ty: Primitive, value: Value<'_>) {
-        let known = self.top.iter().rfind(|column| column.name == name).map(|column| column.id);
+        let known = self
+            .top
+            .iter()
+            .rfind(|column| column.source == name && Names::Own.has(column))
+            .map(|column| column.id);
         let id = known.unwrap_or_else(|| {
-            let binding = self.evolver.declare(&mut self.top, &wrapped(Shape::of(ty), name), 0, Names::Own);
-            binding.slots[0].expect("own columns are always added").id
+            let binding =
+                self.evolver.bind(&mut self.top, &wrapped(Shape::of(ty), name), Author::Chronik, Names::Own);
+            binding.ok().and_then(|binding| binding.slots[0]).expect("own columns are always added").id
         });
         rows.push_at(id, rows.count() as u32 - 1, Some(value));
     }
 
-    /// The record's value is kept with its errors, unless it may have a field that is left out.
+    /// The record's value is kept with its errors, unless the table is closed.
     fn add_errors(&mut self, rows: &mut Rows, errors: &[String], value: Option<&[u8]>) {
         if !errors.is_empty() {
             let text = format!("{:.ERROR_CHARS_MAX$}", errors.join("; "));
             self.annotate(rows, columns::ERROR, Primitive::String, Value::Bytes(text.as_bytes()));
-            if let Some(value) = value.filter(|_| self.excluded.is_empty()) {
+            if let Some(value) = value
+                && !self.evolver.is_closed
+            {
                 self.annotate(rows, columns::VALUE, Primitive::Binary, Value::Bytes(value));
             }
         }
     }
 
-    fn add_own(
-        &self,
-        rows: &mut Rows,
-        (partition, record): (PartitionIndex, &Record<'_>),
-        is_tombstone: bool,
-    ) {
+    fn add_own(&self, rows: &mut Rows, partition: PartitionIndex, record: &Record<'_>) {
         let &[.., headers, _, _, _, header_key, header_value, header] = self.own.as_slice() else {
             unreachable!("all own nodes are bound")
         };
@@ -501,14 +452,14 @@ impl Layout {
             Some(Value::Integer(partition.0.into())),
             Some(Value::Integer(record.offset.0)),
             micros(record.timestamp).map(Value::Integer),
-            record.key.map(Value::Bytes),
+            if self.keeps_key { record.key.map(Value::Bytes) } else { None },
             None,
-            Some(Value::Integer(is_tombstone.into())),
+            Some(Value::Integer(record.value.is_none().into())),
         ];
         for (slot, value) in self.own.iter().zip(values).filter(|(_, value)| value.is_some()) {
             rows.push(*slot, value);
         }
-        if self.excluded.within(columns::HEADERS, false).is_none() {
+        if !self.keeps_headers {
             return;
         }
         rows.push(headers, None);

@@ -8,29 +8,26 @@ use chronik_registry::framing::{Framed, Identifier, Part};
 use chronik_schema::columns::{DEPTH_MAX, Node, Shape, Sink, TooLarge, TooWide, Value};
 use chronik_schema::{Format, Json, Plan, Schema};
 use chronik_types::SortedMap;
-use siphasher::sip128::SipHasher13;
 
 use super::{Halt, Lookup, Named, Schemas};
 use crate::cell::{Cell, CellSink, Parents};
-use crate::checksum;
 use crate::columns::Primitive;
-use crate::connect::{self, Connect};
-use crate::evolve::{Binding, WIDTH_MAX};
+use crate::evolve::{Author, Binding, WIDTH_MAX};
 
 /// The most readers that are kept.
 const READERS_MAX: usize = 256;
 /// The columns that a schema leaves for Chronik's own.
 const OWN_WIDTH: usize = 20;
 const NAME_CHARS_MAX: usize = 256;
+const FOREIGN: &str = "it is of no subject of this topic";
 
 /// What decides the columns of a key or a value.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Source {
+pub(super) enum Source {
     Binary,
     String,
-    Json,
-    /// With a hash of the schema.
-    Connect(u128),
+    /// Neither a setting nor a schema says what the bytes are.
+    Unknown,
     /// With the number of the Protobuf message.
     Schema(Identifier, usize),
 }
@@ -38,24 +35,18 @@ enum Source {
 enum Encoding {
     /// A value that is a column as it is.
     Plain(Shape),
-    Connect(Connect),
     Schema(Arc<Schema>, Plan),
 }
 
-/// Checksums of what two schemas of keys must share for their keys to be compared: the full name of their type, and the
-/// types of their fields besides numbers. Each is `None` if the payloads do not tell.
-pub(crate) type Signature = [Option<u32>; 2];
-
 /// Reads the payloads of one [`Source`].
 pub(super) struct Reader {
-    source: Source,
+    pub(super) source: Source,
     encoding: Encoding,
     parents: Parents,
     /// What tells this schema from those of other types of event.
     pub(super) name: Option<String>,
-    pub(super) signature: Signature,
-    /// With its generation. `None` until a record has matched.
-    pub(super) binding: Option<(u64, Binding)>,
+    /// `None` until a record has matched; then also why the table cannot follow the schema.
+    pub(super) binding: Option<Result<Binding, String>>,
 }
 
 /// The readers for the keys or for the values of a topic.
@@ -65,13 +56,13 @@ pub(super) struct Readers {
     /// Those of the subject, the newest first, once they were needed.
     versions: Vec<Identifier>,
     readers: SortedMap<Source, Result<Reader, TooWide>>,
+    /// Whether a payload has named a schema of another topic.
+    pub(super) has_strays: bool,
 }
 
 pub(super) struct Payload<'a> {
     pub(super) reader: &'a mut Reader,
     pub(super) bytes: &'a [u8],
-    /// The same, if they had to be parsed to find their reader.
-    json: Option<Json>,
     part: Part,
 }
 
@@ -91,23 +82,25 @@ fn plan(schema: &Schema, message: usize) -> Result<Plan, TooWide> {
     plans.find(|plan| width(plan) + OWN_WIDTH <= WIDTH_MAX).ok_or(TooWide)
 }
 
-fn signature(shape: &Shape) -> Signature {
-    let kinds = shape.nodes.iter().filter_map(|node| match node {
-        Node::Primitive(Primitive::Date) => Some(1),
-        Node::Primitive(Primitive::Timestamp { is_utc }) => Some(2 + u8::from(*is_utc)),
-        Node::Primitive(Primitive::Binary) => Some(4),
-        Node::Primitive(Primitive::String) => Some(5),
-        Node::Primitive(Primitive::Boolean) => Some(6),
-        _ => None,
-    });
-    let mut kinds: Vec<u8> = kinds.collect();
-    kinds.sort_unstable();
-    [shape.name.as_ref().map(|name| checksum(name.as_bytes())), Some(checksum(&kinds))]
+/// Returns the payload of what Kafka Connect's `JsonConverter` writes, and any other value as it is.
+pub(crate) fn without_envelope(value: Json) -> Json {
+    let is_schema =
+        |schema: &Json| schema.is_null() || schema.get("type").and_then(Json::as_str) == Some("struct");
+    match value {
+        Json::Object(mut both)
+            if both.len() == 2
+                && both.get("payload").and_then(Json::as_object).is_some()
+                && both.get("schema").is_some_and(is_schema) =>
+        {
+            both.swap_remove("payload").unwrap_or_default()
+        }
+        other => other,
+    }
 }
 
 impl Readers {
     pub(super) fn new(part: Part, subject: Option<Arc<str>>) -> Readers {
-        Readers { part, subject, versions: Vec::new(), readers: SortedMap::new() }
+        Readers { part, subject, versions: Vec::new(), readers: SortedMap::new(), has_strays: false }
     }
 
     /// Returns `None` if the key or the value is null.
@@ -123,7 +116,6 @@ impl Readers {
             self.readers.clear();
         }
         let plain = |primitive| move || Ok(Encoding::Plain(Shape::of(primitive)));
-        let mut json = None;
         let reader = if decoding == Decoding::String {
             self.reader(Source::String, plain(Primitive::String))
         } else if decoding == Decoding::Binary {
@@ -133,21 +125,10 @@ impl Readers {
             self.reader(Source::Schema(identifier, message), || {
                 plan(&schema, message).map(|plan| Encoding::Schema(schema, plan))
             })
-        } else if let Some((schema, payload)) = self.object(bytes)?.map(connect::split) {
-            if json.insert(payload).is_null() {
-                return Ok(None);
-            }
-            match schema {
-                Some(schema) => {
-                    let hash = SipHasher13::new().hash(schema.to_string().as_bytes()).as_u128();
-                    self.reader(Source::Connect(hash), || Connect::of(&schema).map(Encoding::Connect))
-                }
-                None => self.reader(Source::Json, plain(Primitive::String)),
-            }
         } else {
-            self.reader(Source::Binary, plain(Primitive::Binary))
+            self.reader(Source::Unknown, plain(Primitive::Binary))
         };
-        Ok(Some(Payload { reader: reader.as_mut().map_err(|error| bad(part, error))?, bytes, json, part }))
+        Ok(Some(Payload { reader: reader.as_mut().map_err(|error| bad(part, error))?, bytes, part }))
     }
 
     fn reader(
@@ -160,32 +141,8 @@ impl Readers {
             let id =
                 if let Source::Schema(identifier, _) = source { Some(identifier.to_string()) } else { None };
             let name = encoding.shape().name.as_ref().map(|name| format!("{name:.NAME_CHARS_MAX$}")).or(id);
-            let signature =
-                if source == Source::Json { Signature::default() } else { signature(encoding.shape()) };
-            Ok(Reader {
-                source,
-                parents: Parents::of(encoding.shape()),
-                encoding,
-                name,
-                signature,
-                binding: None,
-            })
+            Ok(Reader { source, parents: Parents::of(encoding.shape()), encoding, name, binding: None })
         })
-    }
-
-    /// Parses an object of JSON. A text that only begins like one is bad: a query would silently miss its fields.
-    fn object(&self, bytes: &[u8]) -> Result<Option<Json>, Halt> {
-        let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
-        let Some(rest) = bytes.trim_ascii_start().strip_prefix(b"{") else { return Ok(None) };
-        let has_member = rest.trim_ascii_start().starts_with(b"\"");
-        match str::from_utf8(bytes).map(Json::parse) {
-            Ok(Ok(object)) => Ok(Some(object)),
-            Ok(Err(error)) if has_member => Err(bad(self.part, format_args!("it is not JSON: {error}"))),
-            Err(_) if has_member && rest.trim_ascii_end().ends_with(b"}") => {
-                Err(bad(self.part, "it is not UTF-8"))
-            }
-            _ => Ok(None),
-        }
     }
 
     /// Finds the schema that a payload names, or else the newest version of the topic's subject that it matches.
@@ -197,7 +154,10 @@ impl Readers {
     ) -> Result<Option<Matched>, Halt> {
         let named = self.named(record, schemas);
         // Avro without an id may begin like one.
-        let (Some(subject), Ok(None) | Err(Halt::Bad(_))) = (&self.subject, &named) else { return named };
+        let (Some(subject), Ok(None) | Err(Halt::Bad(_))) = (&self.subject, &named) else {
+            self.has_strays |= matches!(&named, Err(Halt::Bad(why)) if why.ends_with(FOREIGN));
+            return named;
+        };
         if self.versions.is_empty() {
             self.versions = match schemas(self.part, Named::Subject(subject)) {
                 Lookup::Versions(versions) if !versions.is_empty() => versions,
@@ -239,6 +199,9 @@ impl Readers {
         match schemas(self.part, Named::Id(identifier)) {
             Lookup::Found(schema) => Ok(Some(schema)),
             Lookup::Opaque | Lookup::Versions(_) => Ok(None),
+            Lookup::Foreign => {
+                Err(Halt::Bad(format!("the {} names the schema {identifier}: {FOREIGN}", self.part.name())))
+            }
             Lookup::Unusable(why) => {
                 Err(Halt::Bad(format!("the {} names the schema {identifier}: {why}", self.part.name())))
             }
@@ -250,38 +213,33 @@ impl Readers {
 impl Encoding {
     fn shape(&self) -> &Shape {
         match self {
-            Encoding::Plain(shape)
-            | Encoding::Connect(Connect { shape, .. })
-            | Encoding::Schema(_, Plan { shape, .. }) => shape,
+            Encoding::Plain(shape) | Encoding::Schema(_, Plan { shape, .. }) => shape,
         }
     }
 }
 
 impl Reader {
-    pub(super) fn is_raw(&self) -> bool {
-        matches!(self.source, Source::Binary | Source::String)
+    pub(super) fn shape(&self) -> &Shape {
+        self.encoding.shape()
     }
 
-    /// Returns `None` if the columns are inferred.
-    pub(super) fn shape(&self) -> Option<&Shape> {
-        (self.source != Source::Json).then(|| self.encoding.shape())
-    }
-
-    /// Orders the schemas by their age. One without an id counts as the newest.
-    pub(super) fn age(&self) -> i32 {
-        match self.source {
-            Source::Schema(Identifier::Id(id), _) => id.0.max(1),
-            Source::Schema(..) | Source::Connect(_) => i32::MAX,
-            _ => 0,
+    pub(super) fn author(&self) -> Author {
+        Author::Subject {
+            is_json: matches!(&self.encoding, Encoding::Schema(schema, _) if schema.format() == Format::Json),
         }
     }
 }
 
 impl Payload<'_> {
-    /// Returns the binding by which [`Payload::read`] may go straight into the columns of this generation.
-    pub(super) fn direct(&self, generation: u64) -> Option<&Binding> {
-        let (own, binding) = self.reader.binding.as_ref()?;
-        (*own == generation && binding.is_direct && self.json.is_none()).then_some(binding)
+    /// Parses it as an object of plain JSON.
+    pub(super) fn object(&self) -> Result<Cell, Halt> {
+        let text = str::from_utf8(self.bytes).unwrap_or_default().trim_start_matches('\u{feff}');
+        if !text.trim_ascii_start().starts_with('{') {
+            return Err(bad(self.part, "it has no schema, and is no object of JSON"));
+        }
+        let object =
+            Json::parse(text).map_err(|error| bad(self.part, format_args!("it is not JSON: {error}")))?;
+        Ok(without_envelope(object).into())
     }
 
     pub(super) fn read(&self, sink: &mut dyn Sink) -> Result<(), Halt> {
@@ -298,14 +256,8 @@ impl Payload<'_> {
     }
 
     /// Returns the value, and why a part of the payload is not in it.
-    pub(super) fn cell(&mut self) -> Result<(Cell, Option<&'static str>), Halt> {
-        match (self.json.take(), &self.reader.encoding) {
-            (Some(json), Encoding::Connect(connect)) => Ok((connect.cell(connect.shape.root, json), None)),
-            (Some(json), _) => Ok((json.into(), None)),
-            (None, encoding) => {
-                let mut sink = CellSink::new(encoding.shape(), &self.reader.parents, self.bytes);
-                self.read(&mut sink).map(|()| sink.finish())
-            }
-        }
+    pub(super) fn cell(&self) -> Result<(Cell, Option<&'static str>), Halt> {
+        let mut sink = CellSink::new(self.reader.shape(), &self.reader.parents, self.bytes);
+        self.read(&mut sink).map(|()| sink.finish())
     }
 }

@@ -17,8 +17,6 @@ use parquet::file::serialized_reader::SerializedPageReader;
 use parquet::schema::types::Type as Field;
 
 use super::TRAILER_BYTES;
-use crate::cast::{Cast, cast};
-use crate::cell::Cell;
 use crate::columns::{Column, ColumnId, Columns, Primitive, Type};
 use crate::manifest::DataFile;
 use crate::rows::{Parent, Rows};
@@ -51,8 +49,6 @@ struct Leaf {
     /// The structs, lists and items that lead to it, and last the column itself.
     path: Vec<Step>,
     is_decimal: bool,
-    /// Its type in the file and in the table, if the column has got another id since.
-    cast: Option<(Primitive, Primitive)>,
 }
 
 /// A part of the path to a column.
@@ -196,8 +192,6 @@ impl Search {
             self.path.last().copied().unwrap_or(Step { of: Parent::Row, definition: 0, repetition: 0 });
         let repetition = if info.has_repetition() { info.repetition() } else { Repetition::REQUIRED };
         let definition = above.definition + i16::from(repetition != Repetition::REQUIRED);
-        let former =
-            |column: &Column| column.former.iter().find(|(id, _)| id.0 == info.id()).map(|(_, ty)| *ty);
         let (step, column, inner) = match (repetition, above.of, siblings) {
             (_, _, None) => (above, None, None),
             (Repetition::REPEATED, Parent::Struct(id), _) if field.is_group() => {
@@ -206,8 +200,7 @@ impl Search {
             (Repetition::REPEATED, ..) => return Err(unusable("is repeated outside of a list or a map")),
             _ if !info.has_id() => return Err(unusable("has no id")),
             (.., Some(siblings)) => {
-                let column =
-                    siblings.iter().find(|column| column.id.0 == info.id() || former(column).is_some());
+                let column = siblings.iter().find(|column| column.id.0 == info.id());
                 let step = Step {
                     of: Parent::Struct(column.map_or(ColumnId(info.id()), |column| column.id)),
                     definition,
@@ -221,15 +214,10 @@ impl Search {
             if let Some(column) = column {
                 let is_decimal = info.converted_type() == ConvertedType::DECIMAL;
                 let own = if let Type::Primitive(own) = column.ty { Some(own) } else { None };
-                if !holds(former(column).or(own), field.get_physical_type(), is_decimal) {
+                if !holds(own, field.get_physical_type(), is_decimal) {
                     return Err(unusable("has another type than in the table"));
                 }
-                self.leaves.push(Leaf {
-                    index: self.count,
-                    path: self.path.clone(),
-                    is_decimal,
-                    cast: former(column).zip(own),
-                });
+                self.leaves.push(Leaf { index: self.count, path: self.path.clone(), is_decimal });
             }
             self.count += 1;
         } else {
@@ -285,8 +273,7 @@ impl GroupReader {
             let integer = move |value: i64| {
                 Some(if is_decimal { Value::Decimal(value.into()) } else { Value::Integer(value) })
             };
-            let mut loader =
-                Loader { rows, path: &leaf.path, cast: leaf.cast, next, next_row: first_row, kept: &kept };
+            let mut loader = Loader { rows, path: &leaf.path, next, next_row: first_row, kept: &kept };
             guarded(|| match reader {
                 ColumnReader::BoolColumnReader(reader) => {
                     loader.load(reader, |value| integer((*value).into()))
@@ -318,7 +305,6 @@ impl GroupReader {
 struct Loader<'a> {
     rows: &'a mut Rows,
     path: &'a [Step],
-    cast: Option<(Primitive, Primitive)>,
     /// The position of the next value of each step.
     next: Vec<u32>,
     next_row: u32,
@@ -368,9 +354,6 @@ impl Loader<'_> {
             if !is_kept {
                 continue;
             }
-            let cell = self.cast.zip(value).map(|((from, to), value)| (Cell::of(from, value), to));
-            let recast = if let Some((cell, to)) = &cell { Some(cast(cell, *to)?) } else { None };
-            let value = recast.as_ref().map(Cast::value).or(value);
             let mut parent = self.next_row - 1;
             for (depth, step) in
                 self.path.iter().enumerate().take_while(|(_, step)| definition >= step.definition)

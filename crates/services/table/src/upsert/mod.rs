@@ -1,11 +1,10 @@
 //! Decides which rows the records of an upsert table replace, and writes and reads position deletes.
 //!
-//! A row is identified by the hash of its key, decoded if possible. [`crate::changes`] collects the records of a
-//! round, [`index`] finds the older rows of their keys, and [`placeholders`] completes the rows of Debezium. Reading a
-//! record again on top of its own row, with all that follow it, changes nothing.
+//! A row is identified by its partition and the hash of its key's bytes. [`crate::changes`] collects the records of a
+//! round, and [`index`] finds the older rows of their keys. Reading a record again on top of its own row, with all that
+//! follow it, changes nothing.
 
 pub mod index;
-pub mod placeholders;
 mod state;
 
 use std::sync::Arc;
@@ -15,13 +14,10 @@ use siphasher::sip128::SipHasher13;
 
 use crate::columns::{self, Column, ColumnId, Columns, Primitive, Type};
 use crate::rows::Rows;
-pub(crate) use state::{EventTime, Truncation, event_time};
-pub use state::{Purge, State, Warning};
+pub use state::{State, Warning};
 
-/// The column with the decoded key that identifies a row, where that differs from the key's bytes.
+/// The column in which Chronik 1.0 kept the decoded key by which it identified a row.
 pub const ROW_KEY: &str = "_kafka_row_key";
-/// The column with the time at which Debezium has made a row's event.
-pub const EVENT_TIME: &str = "_kafka_event_time";
 
 /// The columns of a delete file, with the ids that Iceberg reserves.
 pub const DELETED_PATH: ColumnId = ColumnId(i32::MAX - 101);
@@ -47,7 +43,7 @@ impl Key {
 
 impl Hasher {
     /// The columns that [`Hasher::keys`] reads.
-    pub const COLUMNS: [&str; 4] = [columns::PARTITION, columns::OFFSET, columns::KEY, ROW_KEY];
+    pub const COLUMNS: [&str; 3] = [columns::PARTITION, columns::OFFSET, columns::KEY];
 
     pub(crate) fn new(seed: &str) -> Hasher {
         Hasher(SipHasher13::new_with_key(&SipHasher13::new().hash(seed.as_bytes()).as_bytes()))
@@ -65,10 +61,8 @@ impl Hasher {
     /// Returns the hash of each row.
     pub fn keys(&self, columns: &Columns, rows: &Rows) -> Vec<Key> {
         let mut keys = vec![None; rows.count()];
-        for (row, key) in
-            [ROW_KEY, columns::KEY].iter().flat_map(|name| columns.own(name)).flat_map(|id| rows.slices(id))
-        {
-            keys[row].get_or_insert_with(|| self.key(key));
+        for (row, key) in columns.own(columns::KEY).into_iter().flat_map(|id| rows.slices(id)) {
+            keys[row] = Some(self.key(key));
         }
         if keys.contains(&None) {
             let [partitions, offsets] =

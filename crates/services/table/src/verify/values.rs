@@ -2,26 +2,22 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use chronik_schema::json::{Members, Nesting};
+use chronik_schema::json::Members;
 use chronik_schema::{Format, Json};
 use jiff::fmt::temporal::Pieces;
 
 use crate::cell::{Cell, DAY_MICROS, EPOCH};
-use crate::columns::Column;
-use crate::exclude::Excluded;
 
 /// How one row is compared.
 #[derive(Clone, Copy)]
 pub(super) struct Rules {
     pub(super) format: Format,
-    /// Whether the row says that some of its values are missing.
-    pub(super) has_error: bool,
-    /// What surrounds the values that are compared.
-    pub(super) nesting: Nesting,
+    /// Whether values may be missing: the row says so, or its table is closed.
+    pub(super) may_lack: bool,
 }
 
 /// Returns a number's sign, its significant digits, and the exponent of the last.
-pub(super) fn exact(text: &str) -> Option<(bool, String, i64)> {
+fn exact(text: &str) -> Option<(bool, String, i64)> {
     let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
     let places = mantissa.find('.').map_or(0, |point| mantissa.len() - point - 1);
     let all = mantissa.trim_start_matches('-').replacen('.', "", 1);
@@ -98,51 +94,15 @@ fn is_scalar(found: &Cell, wanted: &Json) -> bool {
 }
 
 impl Rules {
-    fn deeper(self) -> Rules {
-        Rules { nesting: self.nesting.deeper(), ..self }
-    }
-
-    /// Parses a string, and returns the rules for what it holds.
-    fn parse(self, text: &str) -> Option<(Json, Rules)> {
-        let (json, nesting) = self.nesting.parse(text).ok()??;
-        let format = if self.format == Format::Avro { Format::Json } else { self.format };
-        Some((json, Rules { format, nesting, ..self }))
-    }
-
     /// Returns the first field that differs.
-    pub(super) fn difference<'a>(
-        self,
-        (columns, found): (&[Column], &'a [(String, Cell)]),
-        wanted: &'a Members,
-        excluded: &Excluded,
-    ) -> Option<&'a str> {
-        let mut is_matched = vec![false; found.len()];
-        for (name, member) in wanted {
-            let Some(inner) = excluded.within(name, false) else { continue };
-            let has_name = |column: &&Column| {
-                column.sources.contains(name)
-                    && (column.source() == name || !wanted.contains_key(column.source()))
-            };
-            let position = |name: &str| found.iter().position(|(own, _)| own == name);
-            let in_column = columns
-                .iter()
-                .filter(has_name)
-                .find_map(|column| Some((position(column.source())?, column.children())));
-            let (at, parts) = in_column.or_else(|| Some((position(name)?, &[]))).unzip();
-            if !self.deeper().is_same(
-                (parts.unwrap_or_default(), at.map_or(&Cell::Null, |at| &found[at].1)),
-                member,
-                &inner,
-            ) {
-                return Some(name);
-            }
-            if let Some(at) = at {
-                is_matched[at] = true;
-            }
-        }
-        let mut others =
-            found.iter().zip(is_matched).filter(|(_, is_matched)| !is_matched).map(|(field, _)| field);
-        others.find(|(_, cell)| !self.is_absent(cell)).map(|(name, _)| name.as_str())
+    pub(super) fn difference<'a>(self, found: &'a [(String, Cell)], wanted: &'a Members) -> Option<&'a str> {
+        let own =
+            |name: &String| found.iter().find(|(own, _)| own == name).map_or(&Cell::Null, |(_, cell)| cell);
+        let other =
+            wanted.iter().find(|(name, member)| !self.is_same(own(name), member)).map(|(name, _)| name);
+        let mut surplus =
+            found.iter().filter(|(name, cell)| !wanted.contains_key(name) && !self.is_absent(cell));
+        other.or_else(|| Some(&surplus.next()?.0)).map(String::as_str)
     }
 
     /// Protobuf's JSON leaves out defaults. That of an enum is a name.
@@ -155,67 +115,80 @@ impl Rules {
         *found == Cell::Null || (self.format == Format::Protobuf && is_default())
     }
 
-    /// `parts` are the children of the value's column, as far as it has one.
-    pub(super) fn is_same(self, found: (&[Column], &Cell), wanted: &Json, excluded: &Excluded) -> bool {
+    pub(super) fn is_same(self, found: &Cell, wanted: &Json) -> bool {
         // Avro's JSON names the branch of a union where that is in doubt. No branch is a union itself.
-        let labelled = wanted.as_object().filter(|members| self.format == Format::Avro && members.len() == 1);
-        self.is_same_value(found, wanted, excluded)
-            || labelled.is_some_and(|members| self.is_same_value(found, &members[0], excluded))
+        let is_labelled = |members: &Members| {
+            self.format == Format::Avro && members.len() == 1 && self.is_same_value(found, &members[0])
+        };
+        self.is_same_value(found, wanted) || wanted.as_object().is_some_and(is_labelled)
     }
 
-    fn is_same_value(self, (parts, found): (&[Column], &Cell), wanted: &Json, excluded: &Excluded) -> bool {
-        let inner = parts.last().map_or(&[][..], Column::children);
+    fn is_same_value(self, found: &Cell, wanted: &Json) -> bool {
         match (found, wanted) {
-            (Cell::Null, _) => wanted.is_null() || self.has_error,
+            (Cell::Null, _) => wanted.is_null() || self.may_lack,
             (_, Json::Null) => self.is_absent(found),
-            (Cell::Branch(branch), _) => {
-                let own =
-                    parts.iter().find(|part| part.source() == branch.0).map_or(&[][..], Column::children);
-                self.is_same((own, &branch.1), wanted, &excluded.within(&branch.0, true).unwrap_or_default())
-            }
-            (Cell::Struct(fields), Json::Object(members)) => {
-                self.difference((parts, fields), members, excluded).is_none()
-            }
+            (Cell::Branch(branch), _) => self.is_same(&branch.1, wanted),
+            (Cell::Struct(fields), Json::Object(members)) => self.difference(fields, members).is_none(),
             (Cell::Struct(_), Json::String(text)) if self.format == Format::Protobuf => {
                 is_well_known(found, text)
             }
-            (Cell::Struct(fields), _) => fields.is_empty() && self.has_error,
+            (Cell::Struct(fields), _) => fields.is_empty() && self.may_lack,
             (Cell::Boolean(true), Json::Object(members)) => members.values().all(Json::is_null),
             (Cell::Binary(_), Json::Object(_)) => found.to_json() == *wanted,
             (Cell::List(items), Json::Array(others)) => {
                 items.len() == others.len()
-                    && items
-                        .iter()
-                        .zip(others)
-                        .all(|(item, other)| self.deeper().is_same((inner, item), other, excluded))
+                    && items.iter().zip(others).all(|(item, other)| self.is_same(item, other))
             }
             (Cell::Map(entries), Json::Object(members)) => {
                 let is_entry = |(key, value): &(Cell, Cell)| {
-                    let both = members.get(&key.text()).zip(excluded.within(&key.text(), false));
-                    both.is_some_and(|(member, excluded)| {
-                        self.deeper().is_same((inner, value), member, &excluded)
-                    })
+                    members.get(&key.text()).is_some_and(|one| self.is_same(value, one))
                 };
-                entries.len() == members.keys().filter(|key| excluded.within(key, false).is_some()).count()
-                    && entries.iter().all(is_entry)
+                entries.len() == members.len() && entries.iter().all(is_entry)
             }
+            // Each step goes one level into `wanted`, whose depth is bounded.
             (Cell::String(text), Json::Object(_) | Json::Array(_)) if text.starts_with(['{', '[']) => {
-                Json::parse(text).is_ok_and(|own| own == *wanted)
-                    || self
-                        .parse(text)
-                        .is_some_and(|(own, rules)| rules.is_same((&[], &own.into()), wanted, excluded))
-            }
-            (Cell::String(own), Json::String(text))
-                if !excluded.is_empty() && own.starts_with(['{', '[']) =>
-            {
-                is_scalar(found, wanted)
-                    || self.parse(own).zip(self.parse(text)).is_some_and(|((own, _), (wanted, rules))| {
-                        rules.is_same((&[], &own.into()), &wanted, excluded)
-                    })
+                let format = if self.format == Format::Avro { Format::Json } else { self.format };
+                Json::parse(text)
+                    .is_ok_and(|own| own == *wanted || Rules { format, ..self }.is_same(&own.into(), wanted))
             }
             _ => is_scalar(found, wanted),
         }
     }
+}
+
+/// Puts a member of `_kafka_extra` back at its path, which begins with a dot. Returns `None` if it has no place.
+pub(super) fn restore(cell: &mut Cell, path: &str, value: &Json) -> Option<()> {
+    if path.is_empty() {
+        let only =
+            value.as_object().filter(|members| members.len() == 1).and_then(|members| members.get("base64"));
+        let bytes = only.and_then(|text| STANDARD.decode(text.as_str()?).ok());
+        *cell = bytes.map_or_else(|| value.clone().into(), Cell::Binary);
+        return Some(());
+    }
+    if let (Cell::List(items), Some((at, rest))) =
+        (&mut *cell, path.strip_prefix('[').and_then(|rest| rest.split_once(']')))
+    {
+        return restore(items.get_mut(at.parse::<usize>().ok()?)?, rest, value);
+    }
+    let path = path.strip_prefix('.')?;
+    let (name, rest) = match Json::parse_first(path) {
+        Ok((Json::String(name), rest)) => (name, rest),
+        _ => {
+            let (name, rest) = path.split_at(path.find(['.', '[']).unwrap_or(path.len()));
+            (name.to_owned(), rest)
+        }
+    };
+    let part = match cell {
+        Cell::Struct(fields) => {
+            let at = fields.iter().position(|(own, _)| *own == name).unwrap_or(fields.len());
+            fields.extend((at == fields.len()).then_some((name, Cell::Null)));
+            &mut fields[at].1
+        }
+        Cell::Branch(branch) if branch.0 == name => &mut branch.1,
+        Cell::Map(entries) => &mut entries.iter_mut().find(|(key, _)| key.text() == name)?.1,
+        _ => return None,
+    };
+    restore(part, rest, value)
 }
 
 /// Compares the struct of a `Duration` or a `FieldMask` with its text.

@@ -57,7 +57,7 @@ fn has_value(row: &Row, value: Option<&[u8]>) -> bool {
     }
 }
 
-/// Identifies a row's record. A rebuild may decode its value in another way.
+/// Identifies a row's record.
 fn origin(row: &Row) -> (i32, i64, &[u8]) {
     (row.partition, row.offset, &row.key)
 }

@@ -75,7 +75,7 @@ const ACTIONS: &[(usize, &str)] = &[
         1,
         "chronik topic alter {topic} --set chronik.table={append|upsert|off} --set chronik.table.interval.ms=2000",
     ),
-    (1, "chronik table rebuild {topic} --yes"),
+    (1, "chronik table recreate {topic} --yes"),
     (1, "chronik table erase {topic} --key k{0|1|2|3} --yes"),
     (1, "chronik table {verify|describe} {topic}; chronik table drop {topic} --yes"),
     (1, "as alice chronik topic create later --config chronik.schedule.target=secret"),

@@ -50,7 +50,7 @@ pub fn table(table: &Table) -> Vec<Finding> {
             "offset",
             "deleted from the topic before they were written to the table",
             "if you need those rows, produce the records again; the table's property chronik.gaps names the offsets, \
-             which DeleteRecords or a full disk has removed",
+             that DeleteRecords, retention or a full disk has removed",
         ),
         (
             totals.diverged_offsets,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use anyhow::{Result, bail, ensure};
 use chronik_calls::table;
-use chronik_config::TableMode;
+use chronik_config::{TableConfig, TableMode};
 use chronik_tier::PartitionId;
 use chronik_tier::restore::{Obstacle, Present, Step};
 use chronik_types::{Offset, PartitionIndex, SortedMap, SortedSet, TopicId};
@@ -141,7 +141,15 @@ impl<'a> Target<'a> {
         let differing = defaults.filter(|(key, value)| self.defaults.get(*key) != Some(*value));
         let all =
             differing.chain(&source.saved.settings).filter(|(key, _)| !NOT_RESTORED.contains(&key.as_str()));
-        all.map(|(key, value)| (key.clone(), value.clone())).collect()
+        let mut all: Settings = all.map(|(key, value)| (key.clone(), value.clone())).collect();
+        // Only a table that is restored can keep these. A later one must not show what was excluded.
+        if TableMode::of(&all).is_none() {
+            all.remove(TableConfig::UNWRAP);
+            if all.remove(TableConfig::EXCLUDE).is_some_and(|paths| !paths.is_empty()) {
+                all.insert(TableConfig::CLOSED.to_owned(), true.to_string());
+            }
+        }
+        all
     }
 
     fn create(&mut self, contents: &Contents, source: &SourceTopic, brokers: usize) -> Result<(), Error> {

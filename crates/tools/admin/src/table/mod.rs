@@ -4,19 +4,22 @@
 //! broker reports, is listed without a committer.
 
 mod readers;
+mod sample;
 
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use chronik_calls::{
-    Call, CompareTable, DescribeTables, DropTable, EraseFromTable, PreviewTable, RewriteTable,
+    Call, CompareTable, DescribeTableColumns, DescribeTables, DropTable, EraseRows, PreviewTable,
+    RecreateTable,
 };
 use chronik_config::TableMode;
 use chronik_metadata::cluster::TABLES_TOPIC;
 use chronik_types::{ErrorCode, Millis, NodeId, SortedMap, SortedSet};
 
-pub use chronik_calls::table::{Erased, Preview, Rebuilt, Rewrite, Selection, State, Status, Verdict};
+pub use chronik_calls::table::{Columns, Erased, Preview, Selection, State, Status, Verdict};
 pub use readers::{Catalog, Reader};
+pub use sample::{add_columns, sample};
 
 use crate::text::{counted, time};
 use crate::{Changes, Client, Error, Owner, Source, Topic};
@@ -98,8 +101,8 @@ impl Table {
         tables
     }
 
-    /// Whether its topic exists. A topic of the same name may have replaced a deleted one.
-    fn has_topic(&self) -> bool {
+    /// Whether it is the present table of a topic. A topic of the same name may have replaced a deleted one.
+    pub fn has_topic(&self) -> bool {
         matches!(self.status.state, State::Active | State::Off)
     }
 
@@ -114,6 +117,7 @@ impl Table {
             _ if self.committer.is_none() => "no committer",
             State::Active => "active",
             State::Off => "off",
+            State::Orphaned if self.status.is_replaced() => "replaced",
             State::Orphaned => "topic deleted",
             State::Dropping => "dropping",
         }
@@ -163,14 +167,9 @@ impl Table {
     /// Removes rows from an append table. [`Table::erasure`] tells when their files are gone.
     ///
     /// # Errors
-    /// The client may not read or delete the topic, the selection does not fit the table, or the store fails.
+    /// The client may not read or delete the topic, the table cannot be searched, or the store fails.
     pub fn erase(&self, client: &mut Client, selection: &Selection) -> Result<Erased, Error> {
-        self.finish(client, |topic, id, ticket| EraseFromTable {
-            topic,
-            id,
-            ticket,
-            selection: selection.clone(),
-        })
+        self.finish(client, |topic, id, ticket| EraseRows { topic, id, ticket, selection: selection.clone() })
     }
 
     /// Erases until a search finds no such row, in a table that has all records that its topic had at the beginning.
@@ -219,7 +218,7 @@ impl Table {
         Ok((Erased { rows, ..last }, obstacle))
     }
 
-    /// Returns this table, and those that deleted topics of its topic's name have left behind.
+    /// Returns this table, those that it has replaced, and those that deleted topics of that name have left behind.
     ///
     /// # Errors
     /// The brokers cannot be listed.
@@ -243,12 +242,20 @@ impl Table {
         })
     }
 
-    /// Writes the table anew. That takes as long as reading all of it, and all of its topic.
+    /// Gives the topic a new table. This one stays readable under another name.
     ///
     /// # Errors
-    /// The client may not read the topic or change its settings, the table is off, or either cannot be read.
-    pub fn rebuild(&self, client: &mut Client, rewrite: &Rewrite) -> Result<Rebuilt, Error> {
-        self.finish(client, |topic, id, ticket| RewriteTable { topic, id, ticket, rewrite: rewrite.clone() })
+    /// The client may not read the topic or change its settings, or the table is off.
+    pub fn recreate(&self, client: &mut Client) -> Result<(), Error> {
+        self.ask(client, |topic, id| RecreateTable { topic, id })
+    }
+
+    /// Returns the table's columns as a declaration, and how many rows have values beyond them.
+    ///
+    /// # Errors
+    /// The client may not read the topic, or the committer has not loaded the table.
+    pub fn columns(&self, client: &mut Client) -> Result<Columns, Error> {
+        self.ask(client, |topic, id| DescribeTableColumns { topic, id })
     }
 
     /// Returns the table's columns, and a few rows.

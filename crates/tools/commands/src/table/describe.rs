@@ -3,7 +3,7 @@
 use anyhow::Result;
 use chronik_admin::health;
 use chronik_admin::table::{Catalog, MODE_KEY, Preview, Reader, Table};
-use chronik_admin::text::format_error;
+use chronik_admin::text::{counted, format_error};
 use chronik_admin::view::tables as view;
 use serde_json::{Value, json};
 
@@ -60,6 +60,9 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
         document["columns"] = columns.iter().map(|(name, ty)| json!({ "name": name, "type": ty })).collect();
         document["sample"] = json!(rows);
     }
+    let extra_rows =
+        if preview.is_ok() { table.columns(&mut client).ok().map(|own| own.extra_rows) } else { None };
+    document["extraRows"] = json!(extra_rows);
     printer.document(&document)?;
     for (field, text) in fields.columns().zip(fields.lines().remove(0)) {
         printer.line(format!(
@@ -74,6 +77,13 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     match &preview {
         Ok(preview) => printer.rows(&view::columns(&view::by_column(preview)))?,
         Err(error) => printer.line(format!("no columns are shown: {}", printable(&format_error(error))))?,
+    }
+    if let Some(count @ 1..) = extra_rows {
+        printer.line(format!(
+            "\n{} with values in _kafka_extra; `chronik table declare {}` adds columns for new members",
+            counted(count as usize, "row"),
+            table.status.topic
+        ))?;
     }
     for (reader, lines) in readers {
         printer.line(format!("\n{reader}\n  {}", printable_lines(&lines).replace('\n', "\n  ")))?;

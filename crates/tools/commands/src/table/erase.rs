@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, ensure};
 use chronik_admin::table::{Erased, Selection, Table};
 use chronik_admin::text::{counted, joined};
 use chronik_admin::{Client, note, platform};
@@ -20,12 +20,12 @@ pub struct Arguments {
     /// The table, or its topic
     #[arg(add = topics())]
     name: String,
-    /// Erase the rows of the records with this key
-    #[arg(long, required_unless_present = "conditions")]
+    /// Erase the rows of the records whose key has exactly these bytes
+    #[arg(long, required_unless_present = "offsets", conflicts_with = "offsets")]
     key: Option<String>,
-    /// Erase the rows with this value, such as customer.id=7; a row must match all that are given
-    #[arg(long = "where", value_name = "COLUMN=VALUE", value_parser = condition)]
-    conditions: Vec<(String, String)>,
+    /// Erase the rows of these records, such as 0:17,2:5; a query of _kafka_partition and _kafka_offset finds them
+    #[arg(long, value_name = "PARTITION:OFFSET", value_delimiter = ',', value_parser = place)]
+    offsets: Vec<(i32, i64)>,
     /// Only count the rows
     #[arg(long, conflicts_with = "wait")]
     dry_run: bool,
@@ -37,30 +37,36 @@ pub struct Arguments {
     yes: bool,
 }
 
-fn condition(text: &str) -> Result<(String, String), &'static str> {
-    let (column, value) = text.split_once('=').ok_or("write COLUMN=VALUE, such as customer.id=7")?;
-    Ok((column.to_owned(), value.to_owned()))
+fn place(text: &str) -> Result<(i32, i64), &'static str> {
+    let place = text
+        .trim()
+        .split_once(':')
+        .and_then(|(partition, offset)| partition.parse().ok().zip(offset.parse().ok()));
+    place.ok_or("write PARTITION:OFFSET, such as 0:17")
 }
 
 pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
     let mut client = connect.client();
     let table = Table::named(&mut client, &arguments.name)?;
     let topic = table.status.topic.clone();
-    let mut conditions = arguments.conditions.clone();
-    conditions.extend(arguments.key.clone().map(|key| ("_kafka_key".to_owned(), key)));
-    // An offset means another record in another table.
-    let is_single =
-        conditions.iter().any(|(column, _)| ["_kafka_partition", "_kafka_offset"].contains(&&**column))
-            || table.status.name.starts_with(&format!("{}__", topic.replace('.', "_")))
-                && arguments.name != topic;
-    let tables = if is_single { vec![table] } else { table.with_former(&mut client)? };
+    let is_single = !table.has_topic() && arguments.name != topic;
+    let mut tables = if is_single { vec![table] } else { table.with_former(&mut client)? };
+    if arguments.key.is_none() {
+        // An offset means another record in a deleted topic.
+        let first = tables[0].status.id.clone();
+        tables.retain(|one| one.status.id == first || one.status.is_replaced());
+    }
     if tables.len() > 1 {
         note!(
             "{topic} has the tables {}; name a former one to erase only from that",
             joined(tables.iter().map(|it| &it.status.name), ", ")
         );
     }
-    let mut selection = Selection { conditions, is_dry_run: true };
+    let mut selection = Selection {
+        key: arguments.key.clone().map(Into::into),
+        offsets: arguments.offsets.clone(),
+        is_dry_run: true,
+    };
     if !arguments.yes && !arguments.dry_run {
         let mut parts = Vec::new();
         for table in &tables {
@@ -81,13 +87,13 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
         results.push(erased);
         obstacles.extend(obstacle);
     }
-    if let Some(misfit) = &results[0].misfit
-        && obstacles.is_empty()
-        && results.iter().all(|one| one.rows == 0 && one.misfit.is_some() && one.suspects.is_empty())
-    {
-        bail!("no row was found: {misfit}");
+    if results.iter().all(|one| one.rows == 0) && results.iter().any(|one| one.binary_keys > 0) {
+        obstacles.push(
+            "no row has that key, but some keys are not text: find the rows with a query, and give --offsets"
+                .to_owned(),
+        );
     }
-    if !is_single && results[0].tables > tables.len() {
+    if !is_single && arguments.key.is_some() && results[0].tables > tables.len() {
         obstacles
             .push(format!("a deleted topic {topic} has left a table: repeat this with Alter on the cluster"));
     }
@@ -97,13 +103,12 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     }
     let mut document = documents.remove(0);
     document["formerTables"] = documents.into();
-    let is_complete =
-        obstacles.is_empty() && !arguments.dry_run && results.iter().all(|one| one.suspects.is_empty());
+    let is_complete = obstacles.is_empty() && !arguments.dry_run;
     document["isComplete"] = is_complete.into();
     printer.document(&document)?;
     printer.flush()?;
     ensure!(obstacles.is_empty(), "the erasure is not complete: {}", obstacles.join("; "));
-    let columns = joined(selection.conditions.iter().map(|(column, _)| column), " and ");
+    let columns = if arguments.key.is_some() { "_kafka_key" } else { "_kafka_offset" };
     if results.iter().all(|one| one.rows == 0) {
         printer.line(format!("No row was found by {columns}."))?;
     } else if is_complete {
@@ -120,28 +125,10 @@ fn report(
     (name, erased): (&str, &Erased),
     printer: &mut Printer,
 ) -> Result<serde_json::Value> {
-    let Erased { rows, undecoded, suspects, .. } = erased;
+    let Erased { rows, .. } = erased;
     let verb = if arguments.dry_run { "would erase" } else { "erased" };
     printer.line(format!("{name}: {verb} {}", counted(*rows as usize, "row")))?;
     printer.flush()?;
-    if *undecoded > 0 {
-        note!(
-            "warning: {} of {name} could not be checked: the field is null there, or not decoded",
-            counted(*undecoded as usize, "other row")
-        );
-    }
-    if let Some((partition, offset)) = suspects.first() {
-        note!(
-            "the bytes at {} contain that text; look at each, and erase it as in `chronik table erase {name} --where \
-             _kafka_partition={partition} --where _kafka_offset={offset}`",
-            joined(
-                suspects
-                    .iter()
-                    .map(|(partition, offset)| format!("offset {offset} of partition {partition}")),
-                ", "
-            )
-        );
-    }
     let mut after = Table::named(client, name)?;
     let is_pending = |table: &Table| {
         table.reported().is_none_or(|status| status.erasure.is_some_and(|last| last.gone_ms.is_none()))
@@ -155,7 +142,6 @@ fn report(
     }
     let erasure = after.status.erasure.unwrap_or_default();
     Ok(json!({
-        "name": name, "rows": rows, "undecoded": undecoded, "suspects": suspects,
-        "deadlineMs": erasure.deadline_ms, "goneMs": erasure.gone_ms,
+        "name": name, "rows": rows, "deadlineMs": erasure.deadline_ms, "goneMs": erasure.gone_ms,
     }))
 }

@@ -67,7 +67,7 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     printer.flush()?;
     ensure!(
         differences == 0,
-        "{name} differs from its topic; `chronik table rebuild {name}` shows what writing it again would change"
+        "{name} differs from its topic; `chronik table recreate {name}` makes a new table from that"
     );
     ensure!(incomplete == 0 && warnings.is_empty(), "queries of {name} may differ from its source");
     Ok(())

@@ -1,10 +1,24 @@
 //! Decides which topics may have a table (docs/design/tables.md).
 
-use chronik_config::{Lookup, Schedule, TableMode};
+use chronik_config::{Lookup, NoOverrides, Schedule, TableConfig, TableMode};
 use chronik_types::ErrorCode;
 
 use super::{CommandError, Context, guard_internal_topics};
 use crate::cluster::{ConfigResource, has_tier_feature};
+
+/// The keys of Chronik 1.0 that cannot be set any more, each with its value for "off" and what replaces it.
+pub(super) const GONE: [(&str, &str, &str); 2] = [
+    (
+        TableConfig::EXCLUDE,
+        "",
+        "declare the fields that may be stored: `chronik table declare --closed --columns ...`",
+    ),
+    (
+        TableConfig::UNWRAP,
+        "none",
+        "have Debezium write plain rows and tombstones, with ExtractNewRecordState",
+    ),
+];
 
 /// Checks a topic's new overrides. `before` is `None` for a new topic.
 pub(super) fn check_topic(
@@ -13,6 +27,12 @@ pub(super) fn check_topic(
     before: Option<&dyn Lookup>,
     after: &dyn Lookup,
 ) -> Result<(), CommandError> {
+    let is_new = |key: &str| before.unwrap_or(&NoOverrides).get(key) != after.get(key);
+    for (key, off, remedy) in GONE {
+        if is_new(key) && after.get(key).is_some_and(|value| value.trim() != off) {
+            return Err(CommandError::new(ErrorCode::InvalidConfig, format!("{key} is gone; {remedy}.")));
+        }
+    }
     let Some(mode) = TableMode::of(after) else { return Ok(()) };
     let refuse = |reason: &str| {
         let message = format!("{name} cannot have chronik.table={}: {reason}.", mode.name());
@@ -21,9 +41,24 @@ pub(super) fn check_topic(
     if Schedule::target_in(after).is_some() {
         return refuse("a schedule cannot have a table; give its target one");
     }
-    if mode == TableMode::Upsert
-        && after.get("chronik.table.retention.ms").is_some_and(|ms| ms.trim() != "-1")
+    let config = TableConfig::resolve(after);
+    if config.is_closed {
+        let declaration = config.declaration().unwrap_or_default();
+        if declaration.columns.is_empty() {
+            return refuse("it is closed, and would store nothing; set chronik.table.columns");
+        } else if mode == TableMode::Upsert && !declaration.keeps_key {
+            return refuse(
+                "it is closed, and needs the keys of its rows; add _kafka_key to chronik.table.columns",
+            );
+        }
+    }
+    if (config.is_closed || !config.columns.is_empty())
+        && [TableMode::KEY, TableConfig::COLUMNS, TableConfig::CLOSED].into_iter().any(is_new)
+        && let Some(id) = context.state.nodes_below(2).next()
     {
+        return refuse(&format!("node {id} would ignore its declaration; first upgrade that node"));
+    }
+    if mode == TableMode::Upsert && after.get(TableConfig::RETENTION).is_some_and(|ms| ms.trim() != "-1") {
         return refuse(
             "its rows do not expire; remove chronik.table.retention.ms, and delete keys with tombstones",
         );

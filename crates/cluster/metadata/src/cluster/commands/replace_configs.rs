@@ -128,7 +128,8 @@ fn harm_of_removing(key: &str, is_above_default: bool, after: &dyn Lookup) -> Op
         }
         TableMode::KEY => Some("retention would delete records that the table does not have"),
         "chronik.table.exclude" => Some("the table would show the excluded fields"),
-        "chronik.table.unwrap"
+        "chronik.table.closed" => Some("the table would store what is not declared"),
+        "chronik.table.columns"
         | "chronik.table.value"
         | "chronik.table.value.subject"
         | "chronik.table.bad.records"

@@ -7,6 +7,7 @@ use chronik_types::{ErrorCode, ProducerId, TopicId};
 
 use super::alter_configs::{VALUE_MAX, check_resource, record};
 use super::create_topics::{self, CreateTopics, NewTopic};
+use super::guard_tables::GONE;
 use super::user_groups::{self, GroupsChange};
 use super::{Change, CommandError, Context, Decision};
 use crate::cluster::{ConfigResource, Seed};
@@ -76,8 +77,12 @@ fn changes(context: &Context<'_>, command: AlterStoredState) -> Result<Vec<Chang
             check_resource(context, &topic)?;
             replace(context, &topic, origin.as_ref())
         }
-        AlterStoredState::CreateRestoredTopic { principal, topic, origin, seed } => {
-            let origin = replace(context, &ConfigResource::topic(topic.name.clone()), Some(&origin))?;
+        AlterStoredState::CreateRestoredTopic { principal, mut topic, origin, seed } => {
+            let resource = ConfigResource::topic(topic.name.clone());
+            let mut origin = replace(context, &resource, Some(&origin))?;
+            // Nobody can set these any more, but they must still stop the table.
+            let gone = topic.configs.extract_if(.., |(key, _)| GONE.iter().any(|(gone, ..)| **gone == **key));
+            origin.extend(gone.map(|(key, value)| record(&resource, &key, value)));
             let command =
                 CreateTopics { principal: Some(principal), topics: vec![topic], validate_only: false, seed };
             let created = create_topics::decide(context, command);

@@ -265,10 +265,8 @@ impl Compiler<'_> {
                 let steps: Vec<_> =
                     declared.iter().map(|field| self.field(field, depth + 1)).collect::<Result<_, _>>()?;
                 self.open.pop();
-                let field = |(field, step): (&FieldType, &Step)| {
-                    let number = Some(format!("{}#{}", message.name, field.number));
-                    self.shape.field(Field { number, ..Field::new(&field.name, step.node) })
-                };
+                let field =
+                    |(field, step): (&FieldType, &Step)| self.shape.field(Field::new(&field.name, step.node));
                 let fields = declared.iter().zip(&steps).map(field).collect::<Result<_, _>>()?;
                 Ok(Step { node: self.shape.add(Node::Struct(fields))?, how: How::Message(id, steps) })
             }

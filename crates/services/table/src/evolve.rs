@@ -1,0 +1,296 @@
+//! Gives a table the columns of its declaration, and those of the schemas of its topic's subjects.
+//!
+//! A field has the column of its name. A column is never renamed, and its type changes only by Iceberg's promotions,
+//! so no file is ever rewritten for a schema. A schema that needs more than that changes nothing.
+
+use chronik_config::ColumnType;
+use chronik_schema::columns::{Field, Node, NodeId, Shape};
+use chronik_types::SortedSet;
+
+use crate::cast::{fits, promotes};
+use crate::columns::{Column, ColumnId, Columns, OWN_PREFIX, Type, primitive};
+use crate::rows::{Parent, Slot};
+
+/// The most primitive columns of a table.
+pub(crate) const WIDTH_MAX: usize = 2000;
+const NAME_CHARS_MAX: usize = 128;
+/// The most bytes of the names of fields in a table, whose metadata has them all.
+const SOURCE_BYTES_MAX: usize = 1 << 20;
+/// The columns that Iceberg's engines add themselves.
+const RESERVED: [&str; 10] = [
+    "_change_ordinal",
+    "_change_type",
+    "_commit_snapshot_id",
+    "_deleted",
+    "_file",
+    "_last_updated_sequence_number",
+    "_partition",
+    "_pos",
+    "_row_id",
+    "_spec_id",
+];
+
+/// Where fields are, and who has named them.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Names {
+    /// At the top, from a user's schema.
+    Writer,
+    /// At the top, beginning with [`OWN_PREFIX`].
+    Own,
+    Nested,
+}
+
+/// Where a shape comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Author {
+    Chronik,
+    Declaration,
+    Subject { is_json: bool },
+}
+
+/// Changes a table's columns.
+#[derive(Default)]
+pub(crate) struct Evolver {
+    pub(crate) last_id: ColumnId,
+    /// The number of primitive columns.
+    pub(crate) width: usize,
+    pub(crate) has_changed: bool,
+    /// The columns, at all depths, that no subject changes.
+    pub(crate) declared: SortedSet<ColumnId>,
+    /// Whether only those get the fields of values.
+    pub(crate) is_closed: bool,
+}
+
+/// Where the values of a shape's nodes go. It stays right when columns are added or promoted.
+pub(crate) struct Binding {
+    pub(crate) slots: Vec<Option<Slot>>,
+    /// Whether the columns take all values as they are. If not, the slots are of no use.
+    pub(crate) is_direct: bool,
+}
+
+/// Finds the columns for the fields of one struct, fastest if both have one order.
+pub(crate) struct Search {
+    names: Names,
+    next: usize,
+}
+
+impl Names {
+    pub(crate) fn has(self, column: &Column) -> bool {
+        let is_own = || column.name.starts_with(OWN_PREFIX) && !column.name.ends_with(char::is_numeric);
+        self == Names::Nested || is_own() == (self == Names::Own)
+    }
+}
+
+impl Search {
+    pub(crate) fn new(names: Names) -> Search {
+        Search { names, next: 0 }
+    }
+
+    pub(crate) fn find(&mut self, columns: &[Column], name: &str) -> Option<usize> {
+        let mut all = (self.next..columns.len()).chain(0..self.next);
+        all.find(|at| columns[*at].source == name && self.names.has(&columns[*at]))
+            .inspect(|at| self.next = at + 1)
+    }
+}
+
+impl Evolver {
+    pub(crate) fn new(columns: &Columns) -> Evolver {
+        Evolver { last_id: columns.last_id, width: columns.width(), ..Evolver::default() }
+    }
+
+    /// Binds the fields of a shape's root to top-level columns, which it adds or promotes as needed.
+    ///
+    /// # Errors
+    /// Why the table cannot follow the shape. Nothing has changed then.
+    pub(crate) fn bind(
+        &mut self,
+        top: &mut Vec<Column>,
+        shape: &Shape,
+        author: Author,
+        names: Names,
+    ) -> Result<Binding, String> {
+        let Node::Struct(fields) = &shape.nodes[shape.root] else { unreachable!("a row is a struct") };
+        let is_closed = self.is_closed && names == Names::Writer;
+        let mut binder = Binder {
+            shape,
+            author,
+            declared: &self.declared,
+            is_closed,
+            last_id: self.last_id,
+            binding: Binding { slots: vec![None; shape.nodes.len()], is_direct: true },
+            path: Vec::new(),
+        };
+        let mut changed = top.clone();
+        binder.fields(&mut changed, fields, Parent::Row, names)?;
+        let Binder { binding, last_id, .. } = binder;
+        let width = changed.iter().map(Column::width).sum();
+        let is_too_wide = width > WIDTH_MAX.max(self.width)
+            || source_bytes(&changed) > SOURCE_BYTES_MAX.max(source_bytes(top));
+        if is_too_wide && author != Author::Chronik {
+            return Err(format!("the table would have more than {WIDTH_MAX} columns, or 1 MiB of names"));
+        }
+        if author == Author::Declaration {
+            self.declared.extend(binding.slots.iter().flatten().map(|slot| slot.id));
+        }
+        self.last_id = last_id;
+        self.width = width;
+        self.has_changed |= changed != *top;
+        *top = changed;
+        Ok(binding)
+    }
+}
+
+/// Adds a declared type to a shape, and returns its node.
+pub(crate) fn add_declared(shape: &mut Shape, ty: &ColumnType) -> NodeId {
+    let node = match ty {
+        ColumnType::Primitive(name) => Node::Primitive(primitive(name).expect("the parser has checked it")),
+        ColumnType::Struct(fields) => {
+            Node::Struct(fields.iter().map(|(name, ty)| Field::new(name, add_declared(shape, ty))).collect())
+        }
+        ColumnType::List(item) => Node::List(add_declared(shape, item)),
+        ColumnType::Map(key, value) => Node::Map(add_declared(shape, key), add_declared(shape, value)),
+    };
+    shape.nodes.push(node);
+    shape.nodes.len() - 1
+}
+
+fn source_bytes(columns: &[Column]) -> usize {
+    columns.iter().map(|column| column.source.len() + source_bytes(column.children())).sum()
+}
+
+struct Binder<'a> {
+    shape: &'a Shape,
+    author: Author,
+    declared: &'a SortedSet<ColumnId>,
+    is_closed: bool,
+    last_id: ColumnId,
+    binding: Binding,
+    /// The names of the columns that lead to the current one.
+    path: Vec<String>,
+}
+
+impl Binder<'_> {
+    fn fields(
+        &mut self,
+        columns: &mut Vec<Column>,
+        fields: &[Field],
+        parent: Parent,
+        names: Names,
+    ) -> Result<(), String> {
+        let may_add =
+            !(self.is_closed || matches!(parent, Parent::Struct(id) if self.declared.contains(&id)));
+        let mut search = Search::new(names);
+        for field in fields {
+            let at = match search.find(columns, &field.name) {
+                Some(at) if !self.is_closed || self.declared.contains(&columns[at].id) => at,
+                None if may_add => insert(columns, self.create(&field.name, field.node), names),
+                // Its values go to `_kafka_extra`, which a closed table lacks.
+                _ => {
+                    self.binding.is_direct &= self.is_closed;
+                    continue;
+                }
+            };
+            self.path.push(columns[at].name.clone());
+            self.follow(&mut columns[at], field.node, parent)?;
+            self.path.pop();
+        }
+        Ok(())
+    }
+
+    /// Returns a column that the node fits. Its structs have no fields yet.
+    fn create(&mut self, name: &str, node: NodeId) -> Column {
+        self.last_id.0 += 1;
+        let id = self.last_id;
+        let ty = match self.shape.nodes[node] {
+            Node::Primitive(primitive) => Type::Primitive(primitive),
+            Node::Struct(_) => Type::Struct(Vec::new()),
+            Node::List(item) => Type::List(Box::new(self.create("element", item))),
+            Node::Map(key, value) => {
+                let key = Column { is_required: true, ..self.create("key", key) };
+                Type::Map(Box::new([key, self.create("value", value)]))
+            }
+        };
+        Column { is_union: self.shape.unions.contains(&node), ..Column::new(id, name, ty) }
+    }
+
+    /// Makes a column take the values of a node.
+    fn follow(&mut self, column: &mut Column, node: NodeId, parent: Parent) -> Result<(), String> {
+        let id = column.id;
+        let shape = self.shape;
+        let is_declared = self.declared.contains(&id);
+        let is_union = shape.unions.contains(&node);
+        // A declaration writes a union as the struct of its branches.
+        column.is_union |= is_union && is_declared;
+        let is_same_kind = is_union == column.is_union || self.author == Author::Declaration;
+        match (&mut column.ty, &shape.nodes[node], self.author) {
+            (Type::Primitive(own), Node::Primitive(other), _) if !is_declared && promotes(*own, *other) => {
+                *own = *other
+            }
+            (Type::Primitive(own), Node::Primitive(other), Author::Subject { is_json })
+                if fits(*other, *own, is_json) =>
+            {
+                self.binding.is_direct &= promotes(*other, *own);
+            }
+            (Type::Struct(own), Node::Struct(fields), _) if is_same_kind => {
+                self.fields(own, fields, Parent::Struct(id), Names::Nested)?;
+            }
+            (Type::List(element), Node::List(item), _) => self.follow(element, *item, Parent::Item(id))?,
+            (Type::Map(entry), Node::Map(key, value), _) => {
+                self.follow(&mut entry[0], *key, Parent::Item(id))?;
+                self.follow(&mut entry[1], *value, Parent::Item(id))?;
+            }
+            (own, other, _) => {
+                let own = if let Type::Struct(_) = own { own.keyword().to_owned() } else { own.describe() };
+                let other = match other {
+                    Node::Primitive(primitive) => Type::Primitive(*primitive).describe(),
+                    _ if is_union => "union".to_owned(),
+                    _ => self.create("", node).ty.keyword().to_owned(),
+                };
+                return Err(format!(
+                    "the column {} has the type {own:.100}, not {other}",
+                    self.path.join(".")
+                ));
+            }
+        }
+        self.binding.slots[node] = Some(Slot { id, parent, width: column.width() });
+        Ok(())
+    }
+}
+
+/// Names a new column after its field, and adds it. Returns its position, which is before Chronik's own columns.
+fn insert(columns: &mut Vec<Column>, mut column: Column, names: Names) -> usize {
+    column.name = new_name(columns, &column.name, names);
+    let own = columns.iter().rev().take_while(|other| names == Names::Writer && Names::Own.has(other));
+    let at = columns.len() - own.count();
+    columns.insert(at, column);
+    at
+}
+
+/// Returns a name of letters, digits and underscores.
+fn plain_name(name: &str) -> String {
+    let name = if name.is_empty() { "_" } else { name };
+    name.chars().take(NAME_CHARS_MAX).map(|one| if one.is_alphanumeric() { one } else { '_' }).collect()
+}
+
+/// Returns a name that differs from those of `siblings` in more than case. One that only looks like an own name ends
+/// with a digit.
+fn new_name(siblings: &[Column], field: &str, names: Names) -> String {
+    let stem = plain_name(field);
+    let lower = stem.to_lowercase();
+    let is_reserved =
+        names == Names::Writer && (lower.starts_with(OWN_PREFIX) || RESERVED.contains(&&*lower));
+    // A table may get thousands of columns at once, so the usual case allocates nothing for each sibling.
+    let differs = |Column { name, .. }: &Column| {
+        !name.eq_ignore_ascii_case(&stem) && (name.len() <= stem.len() || name.is_ascii())
+    };
+    if !is_reserved && stem.is_ascii() && siblings.iter().all(differs) {
+        return stem;
+    }
+    let taken: SortedSet<_> = siblings.iter().map(|other| other.name.to_lowercase()).collect();
+    let ending = if names == Names::Own { "_" } else { "" };
+    let numbered = (1..=siblings.len() + 1).map(|number| format!("{stem}_{number}{ending}"));
+    let mut candidates = (!is_reserved).then(|| stem.clone()).into_iter().chain(numbered);
+    candidates
+        .find(|name| !taken.contains(&name.to_lowercase()))
+        .expect("there are more candidates than siblings")
+}

@@ -1,0 +1,95 @@
+//! Decides whether a table of Chronik 1.0 can go on. One that relied on a feature which is gone would get other rows
+//! than before, so it stops until it is recreated or dropped.
+
+use chronik_config::TableConfig;
+use chronik_types::Millis;
+use serde::{Deserialize, Serialize};
+
+use crate::columns::Columns;
+use crate::progress::Progress;
+
+/// For how long a stopped table holds back the retention and the compaction of its topic.
+const HOLD_MS: i64 = 7 * 86_400_000;
+/// The columns that only a table of Debezium's events has.
+const EVENT_COLUMNS: [&str; 2] = ["_kafka_event", "_kafka_event_time"];
+
+/// Why a table has stopped. It is stored, so it outlasts the setting that has caused it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", default)]
+pub struct Stop {
+    pub held_until_ms: i64,
+    /// The paths of `chronik.table.exclude`.
+    pub excluded: Vec<String>,
+    is_debezium: bool,
+}
+
+impl Stop {
+    /// Returns why a table with these settings, columns and progress must stop `now`, if it must.
+    pub fn of(config: &TableConfig, columns: &Columns, progress: &Progress, now: Millis) -> Option<Stop> {
+        let is_debezium = config.unwraps_debezium
+            || progress.upserts.has_placeholders
+            || EVENT_COLUMNS.iter().any(|name| columns.named(name).is_some());
+        let stop = Stop { held_until_ms: now.0 + HOLD_MS, excluded: config.excluded.clone(), is_debezium };
+        (is_debezium || progress.upserts.keys_move || !config.leaves_out(&stop.excluded)).then_some(stop)
+    }
+
+    /// Says why, and how to go on.
+    pub fn describe(&self) -> String {
+        let mut causes = Vec::new();
+        let mut steps = Vec::new();
+        if self.is_debezium {
+            causes.push("Debezium's events are no longer unwrapped (chronik.table.unwrap) or completed");
+            steps.push("have Debezium write plain rows and tombstones with ExtractNewRecordState, and a new snapshot");
+        }
+        if self.excluded.is_empty() {
+            steps.push("run `chronik table recreate`");
+        } else {
+            causes.push("chronik.table.exclude is gone");
+            steps.push(
+                "run `chronik table recreate --closed --columns ...` with the fields that may be stored",
+            );
+        }
+        if causes.is_empty() {
+            causes.push("it has matched keys of several schemas, and keys are now compared as bytes");
+        }
+        let until = jiff::Timestamp::from_second(self.held_until_ms / 1000).unwrap_or_default();
+        format!(
+            "the table has stopped, because {}, and its topic's retention waits for it for 7 days, until {until}; {}",
+            causes.join(" and "),
+            steps.join(", then ")
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metadata::Properties;
+    use crate::tests::config;
+
+    #[test]
+    fn a_table_stops_unless_it_can_go_on_exactly() {
+        let stops = |settings: &[(&str, &str)], upserts: &str| {
+            let progress =
+                Progress::of(&Properties::from([("chronik.upserts".into(), upserts.into())])).unwrap();
+            Stop::of(&config(settings), &Columns::initial(), &progress, Millis(0)).is_some()
+        };
+        assert!(!stops(&[], r#"{"key-encoding":7,"partitions":3}"#));
+        assert!(stops(&[], r#"{"keys-move":true}"#) && stops(&[], r#"{"has-placeholders":true}"#));
+        assert!(stops(&[("chronik.table.unwrap", "debezium")], "{}"));
+        for (columns, closed, expected) in [
+            ("id long", "false", true),
+            ("id long, user struct<name: string>", "true", false),
+            ("id long, PIN long", "true", true),
+            (r#"user list<struct<"e-mail": string>>"#, "true", true),
+            ("user string", "true", true),
+        ] {
+            let settings = [
+                ("chronik.table.exclude", "pin,user.e_mail"),
+                ("chronik.table.columns", columns),
+                ("chronik.table.closed", closed),
+            ];
+            assert_eq!(stops(&settings, "{}"), expected, "{columns}");
+        }
+    }
+}

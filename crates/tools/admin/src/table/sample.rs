@@ -1,0 +1,170 @@
+//! Proposes columns for a topic of plain JSON. A broker never does: it only follows what is declared.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use chronik_config::ColumnType;
+use chronik_schema::Json;
+use chronik_schema::columns::DEPTH_MAX;
+
+use crate::committed::Offsets;
+use crate::records::{From, Span, fetch, positions, without_schema};
+use crate::{Client, Isolation};
+
+/// The most columns that are proposed, and the most fields of a struct: an object may have ids as its keys.
+const COLUMNS_MAX: usize = 500;
+const FIELDS_MAX: usize = 128;
+/// The types of numbers, each of which gives way to the later ones.
+const NUMBERS: [&str; 3] = ["long", "decimal(38, 0)", "double"];
+
+type Fields = Vec<(String, ColumnType)>;
+
+/// Returns the columns for the objects of JSON among the last `count` records of each partition.
+///
+/// # Errors
+/// The topic cannot be read.
+pub fn sample(client: &mut Client, topic: &str, count: u32) -> Result<Fields> {
+    let topic = client.existing_topics(&[topic])?.remove(0);
+    let indexes: Vec<i32> = topic.partitions.iter().map(|partition| partition.index).collect();
+    let span = Span { from: From::BeforeEnd(count.into()), until: None, committed: &Offsets::new() };
+    let mut columns = Vec::new();
+    for mut position in positions(client, &topic, &indexes, &span, Isolation::ReadCommitted)? {
+        let deadline = client.deadline();
+        while position.next < position.end {
+            ensure!(
+                crate::platform::elapsed() < deadline,
+                "reading {} takes too long; lower --sample",
+                topic.name
+            );
+            let end = position.end;
+            for fetched in
+                fetch(client, &topic, &[position], Isolation::ReadCommitted, Duration::from_millis(500))?
+            {
+                fetched.read(&mut position, |_, record| {
+                    add_value(&mut columns, &without_schema(record.value));
+                    Ok(record.offset.0 < end)
+                })?;
+            }
+        }
+    }
+    Ok(columns)
+}
+
+fn add_value(columns: &mut Fields, value: &Json) {
+    // Kafka Connect's `JsonConverter` writes these two members.
+    let is_wrapped = value.as_object().is_some_and(|members| members.len() == 2)
+        && value
+            .get("schema")
+            .is_some_and(|it| it.is_null() || it.get("type").and_then(Json::as_str) == Some("struct"));
+    let value = match value.get("payload") {
+        Some(payload @ Json::Object(_)) if is_wrapped => payload,
+        _ => value,
+    };
+    if let Some(ColumnType::Struct(fields)) = type_of(value, 0) {
+        merge(columns, fields, COLUMNS_MAX);
+    }
+}
+
+/// Returns `None` if the value is too empty or too deep to tell.
+fn type_of(value: &Json, depth: usize) -> Option<ColumnType> {
+    let name = match value {
+        Json::Bool(_) => "boolean",
+        Json::Number(text) if text.contains(['.', 'e', 'E']) => NUMBERS[2],
+        Json::Number(text) if text.parse::<i64>().is_err() => NUMBERS[1],
+        Json::Number(_) => NUMBERS[0],
+        Json::String(_) => "string",
+        Json::Array(items) if depth < DEPTH_MAX => {
+            let mut types = items.iter().filter_map(|item| type_of(item, depth + 1));
+            let mut first = types.next()?;
+            types.for_each(|other| widen(&mut first, other));
+            return Some(ColumnType::List(first.into()));
+        }
+        Json::Object(members) if depth < DEPTH_MAX => {
+            let fields =
+                members.iter().filter_map(|(name, one)| Some((name.clone(), type_of(one, depth + 1)?)));
+            let fields: Fields = fields.take(if depth == 0 { COLUMNS_MAX } else { FIELDS_MAX }).collect();
+            return (!fields.is_empty()).then_some(ColumnType::Struct(fields));
+        }
+        _ => return None,
+    };
+    Some(ColumnType::Primitive(name.to_owned()))
+}
+
+fn merge(fields: &mut Fields, others: Fields, count_max: usize) {
+    for (name, other) in others {
+        match fields.iter().position(|(own, _)| *own == name) {
+            Some(at) => widen(&mut fields[at].1, other),
+            None if fields.len() < count_max => fields.push((name, other)),
+            None => {}
+        }
+    }
+}
+
+/// Of two kinds of value, the first counts.
+fn widen(own: &mut ColumnType, other: ColumnType) {
+    let rank = |name: &str| NUMBERS.iter().position(|number| *number == name);
+    match (own, other) {
+        (ColumnType::Struct(own), ColumnType::Struct(others)) => merge(own, others, FIELDS_MAX),
+        (ColumnType::List(own), ColumnType::List(other)) => widen(own, *other),
+        (ColumnType::Primitive(own), ColumnType::Primitive(other))
+            if rank(own).is_some() && rank(own) < rank(&other) =>
+        {
+            *own = other;
+        }
+        _ => {}
+    }
+}
+
+/// Adds the `sampled` fields that are not `declared` yet. One that the table has already keeps its `known` type.
+pub fn add_columns(declared: &mut Fields, sampled: &[(String, ColumnType)], known: &[(String, ColumnType)]) {
+    fn add(declared: &mut ColumnType, sampled: &ColumnType, known: Option<&ColumnType>) {
+        match (declared, sampled, known) {
+            (ColumnType::Struct(own), ColumnType::Struct(more), Some(ColumnType::Struct(known))) => {
+                add_columns(own, more, known)
+            }
+            (ColumnType::Struct(own), ColumnType::Struct(more), _) => add_columns(own, more, &[]),
+            (ColumnType::List(own), ColumnType::List(more), Some(ColumnType::List(known))) => {
+                add(own, more, Some(known))
+            }
+            (ColumnType::List(own), ColumnType::List(more), _) => add(own, more, None),
+            _ => {}
+        }
+    }
+    for (name, ty) in sampled {
+        let known = known.iter().find(|(own, _)| own == name).map(|(_, ty)| ty);
+        let at = declared.iter().position(|(own, _)| own == name).unwrap_or(declared.len());
+        if at == declared.len() {
+            declared.push((name.clone(), known.unwrap_or(ty).clone()));
+        }
+        add(&mut declared[at].1, ty, known);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_config::Declaration;
+
+    use super::*;
+
+    #[test]
+    fn a_sample_adds_columns_and_changes_no_type() {
+        let mut sampled = Vec::new();
+        for line in [
+            r#"{"n":1,"price":20,"by":{"id":1},"tags":[],"k":1}"#,
+            r#"{"schema":null,"payload":{"n":0.5,"price":19.99,"by":{"a b":true},"tags":["x"],"k":"a","z":null}}"#,
+            "[1]",
+        ] {
+            add_value(&mut sampled, &Json::parse(line).unwrap());
+        }
+        let mut declared = Declaration::parse("n int").unwrap();
+        add_columns(
+            &mut declared.columns,
+            &sampled,
+            &Declaration::parse("by struct<id: double>, x int").unwrap().columns,
+        );
+        assert_eq!(
+            declared.to_string(),
+            r#"n int, price double, by struct<id: double, "a b": boolean>, k long, tags list<string>"#
+        );
+    }
+}

@@ -1,0 +1,144 @@
+//! `chronik table declare` and `recreate`: choose the columns of a table, or of a new one in its place.
+
+use anyhow::{Result, anyhow, ensure};
+use chronik_admin::table::{MODE_KEY, State, Table, add_columns, sample};
+use chronik_admin::{Changes, Owner, note};
+use chronik_config::{Declaration, TableConfig, TableMode};
+use serde_json::json;
+
+use crate::Printer;
+use crate::options::candidates::topics;
+use crate::options::connect::Connect;
+use crate::output::print::printable;
+use crate::terminal::confirm::confirm;
+
+#[derive(clap::Args)]
+pub struct Arguments {
+    /// Name of the topic
+    #[arg(add = topics())]
+    topic: String,
+    /// If the table is new, keep a row for each key, and not for each record
+    #[arg(long)]
+    upsert: bool,
+    /// Declare these columns, such as 'id long, tags list<string>', instead of sampling
+    #[arg(long, value_parser = Declaration::parse)]
+    columns: Option<Declaration>,
+    /// Store nothing but these columns, not even of a bad record
+    #[arg(long, requires = "columns")]
+    closed: bool,
+    /// How many of the last records of each partition are sampled
+    #[arg(long, value_name = "N", default_value_t = 1000, conflicts_with = "columns")]
+    sample: u32,
+    /// Only show the columns
+    #[arg(long)]
+    dry_run: bool,
+}
+
+#[derive(clap::Args)]
+pub struct Recreate {
+    /// Name of the topic
+    #[arg(add = topics())]
+    topic: String,
+    /// Declare these columns in place of the declared ones, such as 'id long, tags list<string>'
+    #[arg(long, value_parser = Declaration::parse)]
+    columns: Option<Declaration>,
+    /// Store nothing but the declared columns, not even of a bad record
+    #[arg(long)]
+    closed: bool,
+    /// Do not ask
+    #[arg(long, short)]
+    yes: bool,
+}
+
+fn changes(columns: Option<&Declaration>, is_closed: bool) -> Changes {
+    let columns = columns.map(|columns| (TableConfig::COLUMNS.to_owned(), Some(columns.to_string())));
+    columns
+        .into_iter()
+        .chain(is_closed.then(|| (TableConfig::CLOSED.to_owned(), Some(true.to_string()))))
+        .collect()
+}
+
+pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
+    let Arguments { topic, upsert, columns, closed, dry_run, .. } = arguments;
+    let mut client = connect.client();
+    client.existing_topics(&[topic])?;
+    let values =
+        client.topic_values(&[topic], &[MODE_KEY, TableConfig::COLUMNS, TableConfig::CLOSED])?.remove(0);
+    let config =
+        TableConfig::resolve(&values.map_err(|code| anyhow!("read the settings of {topic}: {code}"))?);
+    let table = Table::concerning(&client, &[topic]).pop();
+    let mut declared =
+        if *closed { Declaration::default() } else { config.declaration().map_err(|why| anyhow!(why))? };
+    if let Some(given) = columns {
+        for column in &given.columns {
+            match declared.columns.iter_mut().find(|(name, _)| *name == column.0) {
+                Some(own) => own.clone_from(column),
+                None => declared.columns.push(column.clone()),
+            }
+        }
+        declared.keeps_key |= given.keeps_key;
+        declared.keeps_headers |= given.keeps_headers;
+    } else {
+        ensure!(!config.is_closed, "the table of {topic} is closed, so no sample adds to it; give --columns");
+        let sampled = sample(&mut client, topic, arguments.sample)?;
+        ensure!(
+            !sampled.is_empty(),
+            "the last records of {topic} have no objects of JSON; produce some, or give --columns"
+        );
+        let known = table.as_ref().map(|table| table.columns(&mut client)).transpose()?.unwrap_or_default();
+        let known = Declaration::parse(&known.declaration).map_err(|why| anyhow!(why))?;
+        add_columns(&mut declared.columns, &sampled, &known.columns);
+    }
+    let mut changes = changes(Some(&declared), *closed);
+    let former = table.as_ref().and_then(|table| TableMode::named(&table.status.mode));
+    let mode = if *upsert { TableMode::Upsert } else { config.mode.or(former).unwrap_or(TableMode::Append) };
+    changes.push((MODE_KEY.to_owned(), Some(mode.name().to_owned())));
+    if !dry_run {
+        client.alter_settings(&[(Owner::Topic(topic.clone()), changes)])?;
+    }
+    printer.document(&json!({ "topic": topic, "mode": mode.name(), "columns": declared.to_string(), "isDeclared": !dry_run }))?;
+    let verb = if *dry_run { "would declare" } else { "declared" };
+    printer.line(format!("{verb} the columns of the {} table of {topic}:", mode.name()))?;
+    for (name, ty) in &declared.columns {
+        printer.line(printable(&format!("  {name} {ty}")))?;
+    }
+    if table.is_some_and(|table| table.status.totals.rows > 0) && declared.to_string() != config.columns {
+        printer.flush()?;
+        note!(
+            "new columns are null in earlier rows; `chronik table recreate {topic}` fills them from the topic"
+        );
+    }
+    Ok(())
+}
+
+pub fn recreate(arguments: &Recreate, connect: &Connect, printer: &mut Printer) -> Result<()> {
+    let mut client = connect.client();
+    let mut table = Table::named(&mut client, &arguments.topic)?;
+    let name = table.status.name.clone();
+    let topic = table.status.topic.clone();
+    ensure!(
+        table.status.state == State::Active,
+        "{name} is not the active table of a topic; set {MODE_KEY} on {topic}"
+    );
+    if !arguments.yes {
+        confirm(&format!(
+            "This replaces the table {name} ({}) by one of only the records that its topic has now. Queries miss rows \
+             until that has caught up.",
+            table.summary()
+        ))?;
+    }
+    // A table that is being created has no id yet, and a repeated call must name the same one.
+    if table.status.id.is_empty() {
+        table.columns(&mut client)?;
+        table = Table::named(&mut client, &topic)?;
+    }
+    let mut changes = changes(arguments.columns.as_ref(), arguments.closed);
+    changes.push((TableConfig::UNWRAP.to_owned(), None));
+    client.alter_settings(&[(Owner::Topic(topic.clone()), changes)])?;
+    table.recreate(&mut client)?;
+    let former = format!("{}__{:.8}", topic.replace('.', "_"), table.status.id);
+    printer.document(&json!({ "name": name, "topic": topic, "formerName": former }))?;
+    printer.line(format!(
+        "{name} is filled anew from {topic}; the old table stays until `chronik table drop {former}`"
+    ))
+}
