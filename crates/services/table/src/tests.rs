@@ -40,12 +40,15 @@ pub(crate) fn record_at(offset: usize, value: &[u8]) -> Record<'_> {
     }
 }
 
+pub(crate) fn config(settings: &[(&str, &str)]) -> TableConfig {
+    TableConfig::resolve(&settings.iter().copied().collect::<chronik_types::SortedMap<_, _>>())
+}
+
 impl Topic {
     pub(crate) fn new(settings: &[(&str, &str)], format: Format, schemas: &[&str]) -> Topic {
         let parse = |text: &&str| Arc::new(Schema::parse(format, text, &[], Checks::Stored).unwrap());
-        let config =
-            TableConfig::resolve(&settings.iter().copied().collect::<chronik_types::SortedMap<_, _>>());
-        let converter = Converter::new(&Arc::new(Columns::initial()), config.clone());
+        let config = config(settings);
+        let converter = Converter::new(&Arc::new(Columns::initial()), config.clone()).unwrap();
         Topic {
             schemas: schemas.iter().map(parse).collect(),
             config,
@@ -58,6 +61,7 @@ impl Topic {
     pub(crate) fn registry(&self) -> impl Fn(Part, Named<'_>) -> Lookup + use<> {
         let schemas = self.schemas.clone();
         move |_, named| match named {
+            Named::Id(Identifier::Id(SchemaId(99))) => Lookup::Foreign,
             Named::Id(Identifier::Id(id)) => schemas
                 .get(id.0 as usize)
                 .cloned()

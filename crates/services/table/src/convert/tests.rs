@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::progress::Progress;
 use crate::removals::Removed;
-use crate::tests::{Topic, read, record, record_at};
+use crate::tests::{Topic, config, read, record, record_at};
 use crate::verify::Comparison;
 
 impl Topic {
@@ -24,13 +24,13 @@ impl Topic {
         let mut topic = Topic::new(&[], format, &schemas.iter().map(String::as_str).collect::<Vec<_>>());
         // The second record of a schema may go straight into the columns.
         for (id, (_, value)) in records.iter().enumerate().flat_map(|one| [one; 2]) {
-            assert!(!topic.add(id, value).is_bad, "{value}");
+            topic.add(id, value);
         }
         topic
     }
 
-    fn plain(settings: &[(&str, &str)], lines: &[&str]) -> Topic {
-        let mut topic = Topic::new(settings, Format::Json, &[]);
+    fn plain(columns: &str, lines: &[&str]) -> Topic {
+        let mut topic = Topic::new(&[(TableConfig::COLUMNS, columns)], Format::Json, &[]);
         for line in lines {
             topic.add_bytes(line.as_bytes());
         }
@@ -49,8 +49,8 @@ impl Topic {
         let records = self.values.iter().enumerate().map(|(at, value)| record_at(at, value));
         let mut comparison = Comparison::new(&columns, (self.config.clone(), Progress::default()), false, 1);
         comparison.cover(PartitionIndex(0), Offset(0)..Offset(self.values.len() as i64));
-        records.clone().for_each(|record| comparison.note(PartitionIndex(0), &record, &schemas));
-        comparison.add(copy, &schemas);
+        records.clone().for_each(|record| comparison.note(PartitionIndex(0), &record));
+        comparison.add(copy);
         records.for_each(|record| comparison.compare(PartitionIndex(0), &record, &schemas));
         comparison.finish(&Removed::default()).examples
     }
@@ -67,30 +67,17 @@ impl Topic {
     }
 
     fn warnings(&self) -> Vec<&str> {
-        self.converter.layout.evolver.warnings.keys().map(String::as_str).collect()
+        self.converter.warnings().map(|(subject, _)| subject).collect()
     }
 
-    /// Goes on as another committer would.
-    fn reload(&mut self) {
+    /// Goes on as another committer would, with these settings.
+    fn reload(&mut self, settings: &[(&str, &str)]) -> Result<(), String> {
         let old = self.converter.columns();
-        self.rows.settle(old);
         let sources = serde_json::from_value(serde_json::json!(old.sources())).unwrap();
         let stored = Columns::parse(&old.to_json(0), old.last_id.0, &sources).unwrap();
-        self.converter = Converter::new(&Arc::new(stored), self.config.clone());
-    }
-
-    /// Moves the rows into the columns of the last record.
-    fn rebuild(&mut self) {
-        self.reload();
-        let old = Arc::clone(self.converter.columns());
-        let rows = std::mem::take(&mut self.rows);
-        self.converter = Converter::new(
-            &Arc::new(old.anew(&[], &["*".into()]).unwrap_or_else(|_| Columns::clone(&old))),
-            self.config.clone(),
-        );
-        let last = self.values.pop().unwrap();
-        self.add_bytes(&last);
-        self.rows = self.converter.carry(&old, &rows);
+        self.converter = Converter::new(&Arc::new(stored), config(settings))?;
+        self.config = config(settings);
+        Ok(())
     }
 }
 
@@ -111,56 +98,59 @@ fn retyped(steps: &[(&str, &str)]) -> Topic {
 }
 
 #[test]
-fn a_field_keeps_one_column_when_its_type_changes() {
+fn a_column_is_only_promoted_and_any_other_version_is_bad() {
     let [int, long, double, string] = [r#""int""#, r#""long""#, r#""double""#, r#""string""#];
     let list = |items: &str| format!(r#"{{"type":"array","items":{items}}}"#);
-    let time = |ty: &str, name: &str| format!(r#"{{"type":{ty},"logicalType":"{name}"}}"#);
-    let union = r#"["int","string"]"#;
-    let cases: [(&[(&str, &str)], &str); 11] = [
-        (&[(&decimal(10, 2), "19.99"), (&decimal(12, 4), "0.1234"), (int, "7")], "19.9900 0.1234 7.0000"),
-        (&[(&decimal(38, 2), "1.25"), (&decimal(38, 4), "2.5")], "1.25 2.50"),
-        (&[(int, "20"), (double, "19.99"), (long, "5")], "20 19.99 5"),
-        (&[(long, "9007199254740993"), (double, "0.5")], "9007199254740993.0 0.5"),
-        (&[(int, "1"), (string, r#""A""#), (int, "2")], r#""1" "A" "2""#),
-        (&[(string, r#""a""#), (r#""bytes""#, r#""\u00ff""#)], r#"{"base64":"YQ=="} {"base64":"/w=="}"#),
-        (&[(&list(int), "[1]"), (&list(double), "[0.5]")], "[1] [0.5]"),
-        (&[(int, "1"), (union, r#""A""#), (union, "2")], r#""1" "A" "2""#),
-        (&[(union, r#""A""#), (int, "1")], r#"{"string":"A"} {"int":1}"#),
+    let cases: [(&[(&str, &str)], &str, &str); 9] = [
+        (&[(int, "1"), (long, "5000000000"), (int, "2")], "x long", "1 5000000000 2"),
         (
-            &[(&time(int, "time-millis"), "86400000"), (&time(long, "time-micros"), "86400000000")],
-            r#""24:00:00.000000""#,
+            &[(&decimal(10, 2), "19.99"), (&decimal(12, 2), "0.12"), (int, "7")],
+            "x decimal",
+            "19.99 0.12 7.00",
         ),
-        (
-            &[(&time(int, "date"), "1"), (&time(long, "local-timestamp-millis"), "86400000")],
-            r#""1970-01-02T00:00:00""#,
-        ),
+        (&[(double, "0.5"), (int, "20")], "x double", "0.5 20"),
+        (&[(&list(int), "[1]"), (&list(long), "[2]")], "x list<element long>", "[1] [2]"),
+        (&[(&decimal(10, 2), "19.99"), (&decimal(12, 4), "0.1234")], "x decimal", "19.99 null"),
+        (&[(int, "20"), (double, "19.99"), (int, "5")], "x int", "20 null 5"),
+        (&[(int, "1"), (string, r#""A""#)], "x int", "1 null"),
+        (&[(string, r#""A""#), (int, "1")], "x string", r#""A" null"#),
+        (&[(int, "1"), (r#"["int","string"]"#, "2")], "x int", "1 null"),
     ];
-    for (steps, expected) in cases {
+    for (steps, columns, values) in cases {
         let mut topic = retyped(steps);
-        assert_eq!((topic.column("x").as_str(), topic.warnings()), (expected, vec![]), "{steps:?}");
+        assert_eq!([topic.columns(), topic.column("x")], [columns, values], "{steps:?}");
+        let is_followed = !values.contains("null");
+        assert_eq!(
+            [topic.warnings().is_empty(), topic.column(columns::VALUE) == "null"],
+            [is_followed; 2],
+            "{steps:?}"
+        );
     }
 }
 
 #[test]
+fn a_stray_record_changes_no_column() {
+    let mut topic = retyped(&[(r#""int""#, "9")]);
+    let strays = [&b"\0\0\0\0\x63\x02"[..], b"text", br#"{"x":0.5,"y":1}"#, br#"{"x":3}"#];
+    assert_eq!(strays.map(|value| topic.add_bytes(value).is_bad), [true, true, false, false]);
+    assert_eq!([topic.columns(), topic.column("x")], ["x int", "9 null 3"]);
+    assert_eq!(topic.warnings(), ["column x", "other subjects"]);
+}
+
+#[test]
 fn a_field_is_in_the_column_of_its_name() {
-    let steps = [
-        ("int32 price = 1; string label = 3; int32 gone = 4;", r#"{"price":100,"label":"a"}"#),
-        (
-            "int32 net = 1; int64 price = 2; string title = 3; string note = 4;",
-            r#"{"price":119,"title":"b"}"#,
-        ),
-    ];
+    let steps = [("int32 age = 2;", r#"{"age":40}"#), ("int32 cents = 2;", r#"{"cents":100}"#)];
     let mut topic = Topic::of(Format::Protobuf, &steps);
-    topic.reload();
-    topic.add(0, r#"{"price":5,"label":"c"}"#);
-    assert_eq!(topic.columns(), "price long, title string, gone int, net int, note string");
-    assert_eq!([topic.column("price"), topic.column("title")], ["100 119 5", r#""a" "b" "c""#]);
-    let mut topic = Topic::plain(&[], &[r#"{"id":1,"ID":2,"_file":3,"_kafka_offset":4,"a.b":5,"a b":6}"#]);
+    assert_eq!([topic.column("age"), topic.column("cents")], ["40 null", "null 100"]);
+    let mut topic =
+        Topic::plain(r#"id long, ID long, _file long, _kafka_offset long, "a.b" long, "a b" long"#, &[]);
+    topic.reload(&[]).unwrap();
+    topic.add_bytes(br#"{"id":1,"ID":2,"_file":3,"_kafka_offset":4,"a.b":5,"a b":6}"#);
     assert_eq!(
         topic.columns(),
         "id long, ID_1 long, _file_1 long, _kafka_offset_1 long, a_b long, a_b_1 long"
     );
-    assert_eq!(topic.column("_kafka_offset_1"), "4");
+    assert_eq!([topic.column("_kafka_offset_1"), topic.column("a_b_1")], ["4", "6"]);
 }
 
 #[test]
@@ -237,54 +227,70 @@ fn a_schema_of_too_many_fields_has_its_deeper_ones_as_json() {
 }
 
 #[test]
-fn plain_json_gets_columns_and_a_rebuild_changes_their_types() {
-    let mut topic = Topic::plain(&[], &[r#"{"price":20,"tags":[],"by":{"id":1}}"#]);
-    let (file, _) = topic.file();
-    topic.add_bytes(br#"{"price":19.99,"tags":[1,"a"]}"#);
-    topic.values.pop();
-    // A file from before the change is read as the new type.
-    topic.rows = Rows::default();
-    read(&file, topic.converter.columns(), &mut topic.rows, &mut || true).unwrap();
-    assert!(topic.add_bytes(br#"{"price":"#).is_bad && !topic.add_bytes(br#"{"price":"free"}"#).is_bad);
-    assert_eq!(topic.columns(), "price double, by struct<id long>, tags list<element string>");
-    assert_eq!((topic.column("price").as_str(), topic.warnings()), ("20 null", vec!["column price"]));
-    topic.rebuild();
-    assert_eq!((topic.column("price").as_str(), topic.warnings()), (r#""20" null "free""#, vec![]));
-    assert!(topic.column(columns::ERROR).ends_with("column 10\" null"));
-}
-
-#[test]
-fn inferred_columns_are_bounded() {
-    let members = (0..600).map(|at| format!(r#""k{at}":{at}"#)).collect::<Vec<_>>().join(",");
-    let mut topic = Topic::plain(&[], &[&format!(r#"{{"by_id":{{{members}}},{members}}}"#)]);
-    assert_eq!((topic.converter.columns().width(), topic.warnings()), (501, vec!["columns"]));
-    assert!(topic.column(columns::EXTRA).contains("by_id.k128") && topic.column("k1") == "1");
-}
-
-#[test]
-fn connects_json_has_the_types_of_its_schema() {
-    let event = |more: &str, after: &str| {
-        format!(
-            r#"{{"schema":{{"type":"struct","fields":[{{"field":"op","type":"string"}},
-            {{"field":"after","type":"struct",
-            "fields":[{{"field":"n","type":"struct","name":"io.debezium.data.VariableScaleDecimal"}},
-            {{"field":"at","type":"string","name":"io.debezium.time.ZonedTimestamp"}}{more}]}}]}},
-            "payload":{{"op":"u","after":{after}}}}}"#
-        )
-    };
-    let first = event("", r#"{"n":{"scale":2,"value":"B88="},"at":"2027-01-07T12:00:00+01:00"}"#);
-    let second = event(r#",{"field":"b","type":"bytes"}"#, r#"{"n":{"scale":8,"value":"AQ=="},"b":"AQ=="}"#);
-    let unwrap = ("chronik.table.unwrap", "debezium");
-    let mut topic = Topic::plain(&[unwrap], &[&first, &second, r#"{"op":"d","before":{"n":1}}"#]);
-    assert_eq!(topic.columns(), "n decimal, at timestamptz, b binary");
-    assert_eq!(
-        [topic.column("n"), topic.column("at")],
-        ["19.99000000 0.00000001 null", r#""2027-01-07T11:00:00Z" null"#]
+fn plain_json_fills_the_declared_columns_and_adds_none() {
+    let lines = [
+        r#"{"price":20,"by":{"id":1,"new":2},"counts":{"a":1},"f":0.1}"#,
+        r#"{"schema":null,"payload":{"price":"5","at":"2027-01-07T12:00:00+01:00"}}"#,
+    ];
+    let mut topic = Topic::plain(
+        "price double, by struct<id: long>, counts map<string, int>, f float, at timestamptz",
+        &lines,
     );
-    assert_eq!(topic.column(columns::EVENT), r#"{"op":"u"} {"op":"d","before":{"n":1}}"#);
-    let mut topic = Topic::plain(&[unwrap, ("chronik.table", "upsert")], &[&first, &second]);
-    assert_eq!(topic.warnings(), ["source column b"]);
-    assert_eq!(topic.add_bytes(br#"{"op":"d"}"#), Converted { op: Some(b'd'), ..Converted::default() });
+    assert_eq!([topic.column("price"), topic.column("counts")], ["20 null", r#"{"a":1} null"#]);
+    assert_eq!(topic.column("at"), r#"null "2027-01-07T11:00:00Z""#);
+    assert_eq!(topic.column(columns::EXTRA), r#""{\"by.new\":2}" "{\"price\":\"5\"}""#);
+    assert_eq!(Topic::plain("", &lines).columns(), "value binary");
+}
+
+#[test]
+fn a_declaration_adds_and_promotes_and_no_subject_changes_it() {
+    let [int, long] = ["int", "long"].map(|ty| record(&format!(r#"{{"name":"x","type":"{ty}"}}"#)));
+    let mut topic = Topic::new(&[(TableConfig::COLUMNS, "x int")], Format::Avro, &[&int, &long]);
+    assert_eq!([0, 1].map(|id| topic.add(id, r#"{"x":1}"#).is_bad), [false, true]);
+    topic.reload(&[(TableConfig::COLUMNS, "y string, x long")]).unwrap();
+    assert!(!topic.add(1, r#"{"x":2}"#).is_bad);
+    assert_eq!([topic.columns(), topic.column("x")], ["x long, y string", "1 null 2"]);
+    for wrong in ["x int", "x double", "x list<long>"] {
+        assert!(topic.reload(&[(TableConfig::COLUMNS, wrong)]).unwrap_err().contains("column x"));
+    }
+}
+
+#[test]
+fn a_closed_table_stores_nothing_that_is_not_declared() {
+    let schema = record(
+        r#"{"name":"id","type":"int"},{"name":"pin","type":"string"},
+        {"name":"pins","type":{"type":"array","items":"string"}}"#,
+    );
+    let mut topic = Topic::new(&[], Format::Avro, &[&schema]);
+    topic.add(0, r#"{"id":1,"pin":"","pins":[]}"#);
+    topic.reload(&[(TableConfig::COLUMNS, "id int, note string"), (TableConfig::CLOSED, "true")]).unwrap();
+    let mut progress = Progress::default();
+    progress.note_closed(true, &topic.converter);
+    assert!(progress.warnings.contains_key("closed"));
+    for _ in 0..2 {
+        topic.add(0, r#"{"id":2,"pin":"secret","pins":["secret"]}"#);
+    }
+    for line in
+        [r#"{"id":"secret","note":{"a":"secret"},"pin":"secret","secret":1}"#, r#"{"secret"#, "secret"]
+    {
+        topic.add_bytes(line.as_bytes());
+    }
+    assert_eq!([topic.column("id"), topic.column(columns::KEY)], ["1 2 null", r#"{"base64":"aw=="} null"#]);
+    for column in topic.converter.columns().all() {
+        assert!(
+            !String::from_utf8_lossy(&topic.rows.buffer(column.id).bytes).contains("secret"),
+            "{}",
+            column.name
+        );
+    }
+}
+
+#[test]
+fn a_column_of_chronik_1_0_holds_the_field_of_its_last_name() {
+    let schema = serde_json::json!({"fields": [{"id": 1, "name": "a_b", "required": false, "type": "long"}]});
+    let stored = r#"{"1":[["a.b","old","M#1"],{"age":3,"is_large":true,"position":0}]}"#;
+    let columns = Columns::parse(&schema, 1, &serde_json::from_str(stored).unwrap()).unwrap();
+    assert_eq!(columns.declaration().to_string(), r#""a.b" long"#);
 }
 
 #[test]
@@ -301,68 +307,26 @@ fn values_without_an_id_are_read_by_the_version_that_they_match() {
 }
 
 #[test]
-fn a_field_that_is_left_out_is_in_no_column() {
-    let lines = [
-        r#"{"n":1,"Pass":"secret","users":[{"id":1,"e-mail":"secret"}],"any":"a"}"#,
-        r#"{"n":{"pin":"secret"},"any":{"pin":"secret","x":1}}"#,
-        r#"{"pass":"secret""#,
-    ];
-    let at_once = Topic::plain(&[("chronik.table.exclude", "pass,users.e_mail,n.pin,any.pin")], &lines);
-    let mut later = Topic { config: at_once.config.clone(), ..Topic::plain(&[], &lines) };
-    assert!(!later.differences().is_empty());
-    later.rebuild();
-    for mut topic in [at_once, later] {
-        assert_eq!(topic.column("users"), r#"[{"id":1}] null"#);
-        for column in topic.converter.columns().all() {
-            assert!(
-                !String::from_utf8_lossy(&topic.rows.buffer(column.id).bytes).contains("secret"),
-                "{}",
-                column.name
-            );
-        }
-    }
-}
-
-#[test]
-fn json_within_strings_shares_the_limits_of_its_record() {
-    let nested = |texts, lists| {
-        (0..texts).fold(r#"{"pin":"secret","id":1}"#.to_owned(), |inner, _| {
-            let escaped = inner.replace('\\', r"\u005c").replace('"', r"\u0022");
-            format!(r#"{}"{escaped}"{}"#, "[".repeat(lists), "]".repeat(lists))
-        })
-    };
-    // The first is searched. Printing the third again would double its backslashes 60 times.
-    for (texts, lists, has_error) in [(4, 1, false), (150, 190, true), (60, 1, true), (2, 150, true)] {
-        let line = format!(r#"{{"id":7,"lines":{}}}"#, nested(texts, lists));
-        let mut topic = Topic::plain(&[("chronik.table.exclude", "lines.pin")], &[&line]);
-        assert_eq!(topic.column("id"), "7");
-        assert_eq!(topic.column(columns::ERROR).contains(TOO_NESTED), has_error, "{texts} x {lists}");
-        for column in topic.converter.columns().all() {
-            assert!(!String::from_utf8_lossy(&topic.rows.buffer(column.id).bytes).contains("secret"));
-        }
-    }
-}
-
-#[test]
 fn verify_finds_any_value_that_differs() {
     let line = r#"{"price":119,"sku":"A1","issue":{"open":true},"sizes":[0.5]}"#;
+    let columns = "price long, sku string, issue struct<open: boolean>, sizes list<double>";
     for (old, new) in
         [("119", "0"), ("A1", r#"\"A1\""#), (r#"{"open":true}"#, "null"), ("true", "false"), ("0.5", "0.5,1")]
     {
         let other = line.replace(old, new);
         for [row, record] in [[line, &other], [&other, line]] {
-            let mut topic = Topic { values: vec![record.into()], ..Topic::plain(&[], &[row]) };
+            let mut topic = Topic { values: vec![record.into()], ..Topic::plain(columns, &[row]) };
             assert_eq!(topic.differences().len(), 1, "{row} {record}");
         }
     }
 }
 
-#[test]
-fn a_rebuild_keeps_all_digits_of_a_large_integer_from_a_column_of_doubles() {
-    let mut topic = Topic::plain(&[], &[r#"{"a":-19.99}"#, r#"{"a":18446744073709551616}"#]);
-    topic.rebuild();
-    assert_eq!(topic.differences(), [""; 0]);
-}
+static COLUMNS: [&str; 4] = [
+    "a long, A double",
+    r#"a struct<a: float, A: list<int>>, "a.a" string"#,
+    "a list<struct<a: decimal(30, 2)>>, A boolean",
+    "a map<string, double>, A binary",
+];
 
 fn objects() -> impl Strategy<Value = Json> {
     let leaves = r#"null true 20 -19.99 2.0 1e3 1e400 9007199254740993 18446744073709551616
@@ -385,13 +349,10 @@ proptest! {
 
     /// Without the errors, verify accepts no null: each value must be in its column or in `_kafka_extra`.
     #[test]
-    fn no_value_of_plain_json_is_lost(lines in prop::collection::vec(objects(), 1..6), rebuilds: bool) {
-        let mut topic = Topic::plain(&[], &[]);
+    fn no_value_of_plain_json_is_lost(lines in prop::collection::vec(objects(), 1..6), columns in prop::sample::select(&COLUMNS)) {
+        let mut topic = Topic::plain(columns, &[]);
         for line in &lines {
             prop_assert!(!topic.add_bytes(line.to_string().as_bytes()).is_bad);
-        }
-        if rebuilds {
-            topic.rebuild();
         }
         prop_assert_eq!(topic.differences(), [""; 0]);
         std::mem::take(topic.rows.buffer_mut(topic.converter.columns().own(columns::ERROR).unwrap()));
