@@ -51,6 +51,20 @@ pub struct Leniency {
 }
 
 impl Json {
+    /// Returns the object within what Kafka Connect's `JsonConverter` writes, and any other value as it is.
+    #[must_use]
+    pub fn without_envelope(self) -> Json {
+        let is_schema = |it: &Json| it.is_null() || it.get("type").and_then(Json::as_str) == Some("struct");
+        let is_wrapped =
+            self.get("schema").is_some_and(is_schema) && matches!(self.get("payload"), Some(Json::Object(_)));
+        match self {
+            Json::Object(mut both) if is_wrapped && both.len() == 2 => {
+                both.swap_remove("payload").unwrap_or_default()
+            }
+            other => other,
+        }
+    }
+
     /// Parses one value as RFC 8259 defines it. Of members with the same name, the last value counts.
     ///
     /// # Errors

@@ -22,7 +22,6 @@ use crate::columns::{self, Column, Columns, Primitive, Type};
 use crate::evolve::{Author, Evolver, Names, add_declared};
 use crate::place::Placer;
 use crate::rows::{Allowance, Parent, RowSink, Rows, Slot};
-pub(crate) use payload::without_envelope;
 use payload::{Payload, Reader, Readers, Source};
 
 /// The limit on a record's headers: in memory, a header of two bytes takes about a hundred.
@@ -253,7 +252,7 @@ impl Converter {
                 row.key = key.cell()?.0;
                 layout.bind(key.reader, Some(columns::DECODED_KEY), Names::Own)?;
             } else if layout.columns.named(columns::DECODED_KEY).is_some() {
-                row.key = key.object().or_else(|_| key.cell().map(|(bytes, _)| bytes))?;
+                row.key = key.object().unwrap_or_default();
             }
         }
         match &mut value {

@@ -82,22 +82,6 @@ fn plan(schema: &Schema, message: usize) -> Result<Plan, TooWide> {
     plans.find(|plan| width(plan) + OWN_WIDTH <= WIDTH_MAX).ok_or(TooWide)
 }
 
-/// Returns the payload of what Kafka Connect's `JsonConverter` writes, and any other value as it is.
-pub(crate) fn without_envelope(value: Json) -> Json {
-    let is_schema =
-        |schema: &Json| schema.is_null() || schema.get("type").and_then(Json::as_str) == Some("struct");
-    match value {
-        Json::Object(mut both)
-            if both.len() == 2
-                && both.get("payload").and_then(Json::as_object).is_some()
-                && both.get("schema").is_some_and(is_schema) =>
-        {
-            both.swap_remove("payload").unwrap_or_default()
-        }
-        other => other,
-    }
-}
-
 impl Readers {
     pub(super) fn new(part: Part, subject: Option<Arc<str>>) -> Readers {
         Readers { part, subject, versions: Vec::new(), readers: SortedMap::new(), has_strays: false }
@@ -239,7 +223,7 @@ impl Payload<'_> {
         }
         let object =
             Json::parse(text).map_err(|error| bad(self.part, format_args!("it is not JSON: {error}")))?;
-        Ok(without_envelope(object).into())
+        Ok(object.without_envelope().into())
     }
 
     pub(super) fn read(&self, sink: &mut dyn Sink) -> Result<(), Halt> {

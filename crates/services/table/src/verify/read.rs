@@ -4,7 +4,7 @@ use chronik_records::batch::Record;
 use chronik_registry::framing::{Framed, Identifier, Part};
 use chronik_schema::{Format, Json, Notation, Schema};
 
-use crate::convert::{Lookup, Named, Schemas, without_envelope};
+use crate::convert::{Lookup, Named, Schemas};
 
 /// Returns the value, or `None` if it is neither of a schema nor an object of JSON.
 pub(super) fn decode(
@@ -26,7 +26,7 @@ pub(super) fn decode(
             .into_iter()
             .filter_map(schema)
             .find_map(|one| Some((read(&one, &[0], bytes).ok()?, one.format()))),
-        _ => Some((without_envelope(parse(bytes).filter(|json| json.as_object().is_some())?), Format::Json)),
+        _ => Some((parse(bytes).filter(|json| json.as_object().is_some())?.without_envelope(), Format::Json)),
     })
 }
 

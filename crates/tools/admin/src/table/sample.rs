@@ -41,7 +41,7 @@ pub fn sample(client: &mut Client, topic: &str, count: u32) -> Result<Fields> {
                 fetch(client, &topic, &[position], Isolation::ReadCommitted, Duration::from_millis(500))?
             {
                 fetched.read(&mut position, |_, record| {
-                    add_value(&mut columns, &without_schema(record.value));
+                    add_value(&mut columns, without_schema(record.value));
                     Ok(record.offset.0 < end)
                 })?;
             }
@@ -50,17 +50,8 @@ pub fn sample(client: &mut Client, topic: &str, count: u32) -> Result<Fields> {
     Ok(columns)
 }
 
-fn add_value(columns: &mut Fields, value: &Json) {
-    // Kafka Connect's `JsonConverter` writes these two members.
-    let is_wrapped = value.as_object().is_some_and(|members| members.len() == 2)
-        && value
-            .get("schema")
-            .is_some_and(|it| it.is_null() || it.get("type").and_then(Json::as_str) == Some("struct"));
-    let value = match value.get("payload") {
-        Some(payload @ Json::Object(_)) if is_wrapped => payload,
-        _ => value,
-    };
-    if let Some(ColumnType::Struct(fields)) = type_of(value, 0) {
+fn add_value(columns: &mut Fields, value: Json) {
+    if let Some(ColumnType::Struct(fields)) = type_of(&value.without_envelope(), 0) {
         merge(columns, fields, COLUMNS_MAX);
     }
 }
@@ -117,26 +108,25 @@ fn widen(own: &mut ColumnType, other: ColumnType) {
 
 /// Adds the `sampled` fields that are not `declared` yet. One that the table has already keeps its `known` type.
 pub fn add_columns(declared: &mut Fields, sampled: &[(String, ColumnType)], known: &[(String, ColumnType)]) {
-    fn add(declared: &mut ColumnType, sampled: &ColumnType, known: Option<&ColumnType>) {
-        match (declared, sampled, known) {
-            (ColumnType::Struct(own), ColumnType::Struct(more), Some(ColumnType::Struct(known))) => {
-                add_columns(own, more, known)
-            }
-            (ColumnType::Struct(own), ColumnType::Struct(more), _) => add_columns(own, more, &[]),
-            (ColumnType::List(own), ColumnType::List(more), Some(ColumnType::List(known))) => {
-                add(own, more, Some(known))
-            }
-            (ColumnType::List(own), ColumnType::List(more), _) => add(own, more, None),
-            _ => {}
-        }
-    }
     for (name, ty) in sampled {
         let known = known.iter().find(|(own, _)| own == name).map(|(_, ty)| ty);
         let at = declared.iter().position(|(own, _)| own == name).unwrap_or(declared.len());
         if at == declared.len() {
             declared.push((name.clone(), known.unwrap_or(ty).clone()));
         }
-        add(&mut declared[at].1, ty, known);
+        add_within(&mut declared[at].1, ty, known);
+    }
+}
+
+fn add_within(declared: &mut ColumnType, sampled: &ColumnType, known: Option<&ColumnType>) {
+    match (declared, sampled) {
+        (ColumnType::Struct(own), ColumnType::Struct(more)) => {
+            add_columns(own, more, if let Some(ColumnType::Struct(known)) = known { known } else { &[] });
+        }
+        (ColumnType::List(own), ColumnType::List(more)) => {
+            add_within(own, more, if let Some(ColumnType::List(known)) = known { Some(known) } else { None });
+        }
+        _ => {}
     }
 }
 
@@ -154,7 +144,7 @@ mod tests {
             r#"{"schema":null,"payload":{"n":0.5,"price":19.99,"by":{"a b":true},"tags":["x"],"k":"a","z":null}}"#,
             "[1]",
         ] {
-            add_value(&mut sampled, &Json::parse(line).unwrap());
+            add_value(&mut sampled, Json::parse(line).unwrap());
         }
         let mut declared = Declaration::parse("n int").unwrap();
         add_columns(

@@ -86,7 +86,9 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
             "the last records of {topic} have no objects of JSON; produce some, or give --columns"
         );
         let known = table.as_ref().map(|table| table.columns(&mut client)).transpose()?.unwrap_or_default();
-        let known = Declaration::parse(&known.declaration).map_err(|why| anyhow!(why))?;
+        let mut known = Declaration::parse(&known.declaration).map_err(|why| anyhow!(why))?;
+        // No JSON fits the column that has held whole values.
+        known.columns.retain(|(name, ty)| name != "value" || ty.to_string() != "binary");
         add_columns(&mut declared.columns, &sampled, &known.columns);
     }
     let mut changes = changes(Some(&declared), *closed);
