@@ -92,6 +92,9 @@ def unfit_values(rng, key):
 def _word(rng, key, names):
     if "partition:broker" in key.valid:
         return rng.choice(["*", f"{rng.randrange(3)}:{rng.randint(1, 3)}", f"{amount(rng, 2**31 - 1)}:{2**31 - 1}"])
+    if key.name == "chronik.table.columns":
+        depth = amount(rng, 3000) - 1
+        return f"{rng.choice(FIELDS)} {'struct<a: ' * depth}{rng.choice(['long', 'string'])}{'>' * depth}"
     if choices(key):
         return rng.choice(choices(key)).replace("PnDTnHnMn.nS", rng.choice(DURATIONS))
     path = ".".join(rng.choices(FIELDS, k=rng.choice([1, 2, 2, 3, amount(rng, 10_000)])))

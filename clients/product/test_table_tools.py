@@ -47,11 +47,8 @@ def await_table(run, name, /, **expected):
 
 
 def recreate(run, topic, options=""):
-    """Returns the name of the former table, once the new one exists."""
-    old = await_table(run, topic)
-    run(f"table recreate {topic} {options} --yes")
-    proc.wait_until("the new table exists", lambda: await_table(run, topic, state="active")["id"] != old["id"])
-    return f"{old['name']}__{old['id'][:8]}"
+    """Returns the name of the former table."""
+    return json.loads(run(f"table recreate {topic} {options} --yes -o json"))["formerName"]
 
 
 def get(url):

@@ -151,7 +151,7 @@ class Database:
 class Postgres(Database):
     SCHEMA, RETYPE, AS_TEXT = "public", "ALTER {} TYPE {}", "{}::text"
     TYPES = COMMON | {
-        "boolean": Type(lambda rng: rng.random() < 0.5, json.loads), "numeric": decimal(12, 0, 2, 9), "uuid": UUID,
+        "boolean": Type(lambda rng: rng.random() < 0.5, json.loads), "numeric": decimal(12, 0, 2, 6), "uuid": UUID,
         "timestamp": LOCAL, "timestamptz": ZONED, "jsonb": JSON, "int[]": array(*COMMON["int"]),
         "text[]": array(*UUID), "uuid[]": array(*UUID), "date[]": array(*DATE),
         "bytea": Type(lambda rng: f"\\x{noise(rng)}", lambda text: bytes.fromhex(text[2:])),

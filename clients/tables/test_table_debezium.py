@@ -24,6 +24,11 @@ CHANGES = 100
 REMEDIES = {"update_keys": None, "add_column": None, "drop_column": None, "widen_columns": None,
             "rename_column": "take_snapshot", "add_default": "take_snapshot",
             "truncate": "reload", "widen_key": "reload", "rename_key": "reload"}
+# How the columns are declared for JSON, in which other types are numbers or base64.
+DECLARED = {**dict.fromkeys(["smallint", "int", "integer", "bigint"], "long"), "boolean": "boolean",
+            **dict.fromkeys(["varchar(20)", "text", "json", "jsonb", "uuid"], "string"), "float4": "double",
+            "float8": "double", **dict.fromkeys(["numeric(10,2)", "numeric(14,2)"], "decimal(14, 2)"),
+            "timestamptz": "timestamptz", "int[]": "list<int>", "text[]": "list<string>"}
 
 
 class Pipeline:
@@ -39,6 +44,7 @@ class Pipeline:
                                    {"plugin.path": libs.parent})
         self.connect("avro", {"": "AvroConverter", ".urls": ",".join(urls)})
         self.connect("json", {"": "org.apache.kafka.connect.json.JsonConverter"})
+        self.declare()
 
     def connect(self, name, converter):
         schema = self.database.SCHEMA
@@ -64,21 +70,25 @@ class Pipeline:
 
     def assert_equal(self):
         wanted, key = self.database.rows(), self.database.key
-        for topic in self.topics:
-            found = sorted(self.duckdb(self.catalog, "rows", topic, list(wanted[0])), key=lambda row: row[key])
+        for topic, names in zip(self.topics, (list(wanted[0]), list(self.declared()))):
+            found = sorted(self.duckdb(self.catalog, "rows", topic, names), key=lambda row: row[key])
             assert [row[key] for row in found] == [row[key] for row in wanted], topic
-            wrong = {name: f"{self.database.columns.get(name)} of {row[key]}: {own[name]!r:.60} is not {value!r:.60}"
-                     for own, row in zip(found, wanted) for name, value in row.items() if own[name] != value}
+            wrong = {name: f"{self.database.columns.get(name)} of {row[key]}: {value!r:.60} is not {row[name]!r:.60}"
+                     for own, row in zip(found, wanted) for name, value in own.items() if value != row[name]}
             assert not wrong, f"{topic}: {wrong}"
         return len(wanted)
 
-    def declare(self):
-        """Gives the table of JSON the columns that it lacks, also in its earlier rows."""
-        self.run(f"table declare {self.topics[1]}")
-        self.recreate(self.topics[1])
+    def declared(self):
+        return {self.database.key: "long", "mark": "int"} | {
+            name: DECLARED[kind] for name, kind in self.database.columns.items() if kind in DECLARED}
 
-    def recreate(self, topic):
-        self.run(f"table drop {recreate(self.run, topic)} --yes")
+    def declare(self):
+        """Gives the table of JSON the database's columns, also in its earlier rows."""
+        self.recreate(self.topics[1], f"--columns '{', '.join(map(' '.join, self.declared().items()))}'")
+
+    def recreate(self, topic, options=""):
+        await_table(self.run, topic, state="active")
+        self.run(f"table drop {recreate(self.run, topic, options)} --yes")
 
     def take_snapshot(self):
         def has_only_new_rows(topic):
@@ -105,9 +115,6 @@ def test_the_table_equals_the_databases(servers, rng, dialect):
     database = dialect(servers, rng)
     database.change_rows(3 * CHANGES)
     pipeline = Pipeline(servers, database)
-    pipeline.worker.wait_until("the topic of JSON has records", lambda: any(pipeline.catalog.next_offsets(
-        pipeline.topics[1])), timeout=SECONDS_MAX)
-    pipeline.declare()
     # The first mark may be a part of the initial snapshot, and come before its other rows.
     pipeline.wait_current()
     pipeline.wait_current()
@@ -123,7 +130,7 @@ def test_the_table_equals_the_databases(servers, rng, dialect):
         pipeline.cluster.nodes[number % 3 + 1].restart()
         client.wait_in_sync(pipeline.cluster)
         pipeline.wait_current()
-        if step not in ("update_keys", "drop_column", "truncate"):
+        if step in ("add_column", "add_default", "rename_column", "rename_key"):
             pipeline.declare()
             pipeline.wait_current()
         if REMEDIES[step]:

@@ -24,8 +24,8 @@ from tables.tabling import APPEND, LACKS_NULL, READERS, UPSERT, Reader
 pytestmark = pytest.mark.chronik_only
 STEPS = 12
 # A type is one of these, a list of one type, or a dict of fields.
-VALUES = {"int": cases.INTS, "long": cases.LONGS, "float": [-2.5, 0.0, 1024.125], "double": [-1e300, 0.1, 19.99],
-          "string": cases.TEXTS, "boolean": [True, False]}
+VALUES = {"int": cases.INTS, "long": [-1 << 63, -5, 0, 1 << 40], "float": [-2.5, 0.0, 1024.125],
+          "double": [-1e300, 0.1, 19.99], "string": cases.TEXTS, "boolean": [True, False]}
 WIDER = {"int": "long", "float": "double"}
 JSON_TYPES = {"int": "integer", "long": "integer", "float": "number", "double": "number"}
 # So few that they meet.
@@ -82,21 +82,29 @@ class Unfit(Exception):
     pass
 
 
-def followed(column, field, declared=None):
+def followed(column, field, declared, is_top=False):
     """Returns the type of a column after a field of a subject, or raises `Unfit`."""
     if column is None:
         return field
     if isinstance(column, dict) and isinstance(field, dict):
         return column | {name: followed(column.get(name), one, (declared or {}).get(name))
-                         for name, one in field.items()}
+                         for name, one in field.items() if name in column or is_top or not declared}
     if isinstance(column, list) and isinstance(field, list):
         return [followed(column[0], field[0], declared)]
     if isinstance(column, str) and isinstance(field, str):
-        if column in (field, WIDER.get(field)):
+        if column in (field, WIDER.get(field)) or (column == "double" and field in ("int", "long")):
             return column
         if WIDER.get(column) == field and not declared:
             return field
     raise Unfit
+
+
+def with_extra(row, columns):
+    """Moves the fields that a declared struct lacks to `_kafka_extra`."""
+    extra = {f"{name}.{field}": row[name].pop(field) for name, kind in columns.items()
+             if isinstance(kind, dict) and row.get(name) for field in list(row[name]) if field not in kind}
+    extra = {path: value for path, value in extra.items() if value is not None}
+    return row | {"_kafka_extra": json.dumps(extra)} if extra else row
 
 
 def declaration(kind, separator=" "):
@@ -172,7 +180,7 @@ class History:
 
     def follow(self, schema_id, fields):
         try:
-            self.columns = followed(self.columns, fields, self.declared)
+            self.columns = followed(self.columns, fields, self.declared, is_top=True)
         except Unfit:
             self.bad.add(schema_id)
 
@@ -238,6 +246,7 @@ class History:
         for schema_id, fields, _ in self.versions:
             if schema_id in was_bad:
                 self.follow(schema_id, fields)
+                self.columns = widened(self.columns)
         self.declared = self.columns
         self.plain = dict.fromkeys(self.plain, json_schema(self.columns))
         recreate(self.run, self.topic.name, f"--columns '{declaration(self.declared)}'")
@@ -247,14 +256,14 @@ class History:
         catalog.wait_current(self.node.bootstrap, name)
         schema = rows.schema_of(catalog.metadata(name))
         assert from_iceberg(schema) == self.columns
-        wanted = [row for row in self.topic.expected(bad=self.bad, plain=self.plain.get)
+        wanted = [with_extra(row, self.columns) for row in self.topic.expected(bad=self.bad, plain=self.plain.get)
                   if rows.position(row) not in self.erased]
         for reader in readers:
             leniency = {"lacks_null": LACKS_NULL[reader][1]} if reader in LACKS_NULL else {}
             found = self.node.readers(reader)(catalog, "rows", name)
             assert not rows.differences(found, wanted, schema, **leniency), reader
         if any(row.get("_kafka_value") and row["_kafka_value"] not in self.plain for row in wanted):
-            assert set(catalog.warnings(name)) - {"key partitions"}, "a bad record of a schema is not warned of"
+            assert any("bad records" in text for text in catalog.warnings(name).values())
 
 
 @pytest.mark.parametrize("number", [0, *(pytest.param(number, marks=pytest.mark.long) for number in range(1, 30))])

@@ -110,7 +110,7 @@ def test_a_declaration_adds_columns_and_changes_no_type(broker, run, duckdb):
 
     run("topic create skus -c chronik.table.interval.ms=100")
     client.produce(broker.bootstrap, "skus", [{"value": '{"sku": 1}'}])
-    assert re.search(r"sku +long", run("table declare skus --dry-run"))
+    assert "sku long" in run("table declare skus --dry-run")
     assert "skus" not in run("table list")
     run("table declare skus")
     send(broker, "skus", {"a": {"sku": "A-1", "note": "new"}})

@@ -65,7 +65,10 @@ def test_tables_go_on_or_stop(servers):
     client.produce(node.bootstrap, "plain", [{"value": '{"item": "jam", "price": 3, "note": "new"}'}])
     catalog.wait_current(node.bootstrap, "plain")
     assert sorted(values("plain", "item", "price", "_kafka_extra")) == [("jam", 3, '{"note":"new"}'), ("tea", 20, None)]
-    for topic in ("events", "logins", "decoded"):
+    write(node, "decoded")
+    catalog.wait_current(node.bootstrap, "decoded")
+    assert values("decoded", "item", "_kafka_offset") == [("tea", 1)]
+    for topic in ("events", "logins"):
         write(node, topic)
         assert_stopped(topic)
 
@@ -79,5 +82,3 @@ def test_tables_go_on_or_stop(servers):
     await_table(run, "logins", rows=2, warnings=[])
     assert (values("logins", "item"), values(former, "item")) == ([("tea",)] * 2, [("tea",)])
     assert SECRET not in stored(bucket, "logins")
-    recreate(run, "decoded", "--columns 'item string'")
-    await_table(run, "decoded", rows=1, lag=0, warnings=[])

@@ -70,7 +70,7 @@ def test_added_partitions_are_refused_or_warned_of(node):
     table.switch_off()
     table.run(f"topic alter {table.name} --partitions 2")
     table.commit(plain("a", partition=1))
-    assert table.warnings() == ["added partitions", "key partitions"]
+    assert table.warnings() == ["added partitions"]
 
 
 @pytest.mark.long
