@@ -11,19 +11,33 @@ use chronik_replica::schedule::{Next, Work};
 use chronik_runtime::metrics::Page;
 use chronik_runtime::usage::DirUsage;
 use chronik_types::acl::ResourceType;
-use chronik_types::permit::{Deletion, Reason};
+use chronik_types::permit::{self, Deletion, Reason};
+use chronik_types::{Offset, TopicId};
 use futures_util::future::BoxFuture;
 
 use super::replication::{self, stalls};
 use super::volumes::Volumes;
 use super::{Replicas, change_feed, load, moves};
 use crate::calls::Handlers;
-use crate::service::Service;
+use crate::service::{ImageChange, Service};
+use crate::supervisor::Plan;
 
 /// The most unserved replicas that get a sample of their own.
 const NAMED_UNSERVED_MAX: usize = 1000;
 
+/// The refusals that a change of settings may have made wrong. They can be forgotten then, since each review works these
+/// deletions out anew.
+const PREDICTED: [Reason; 5] =
+    [Reason::RetentionTime, Reason::RetentionSize, Reason::Compaction, Reason::NotTiered, Reason::KeptSize];
+
 impl Service for Replicas {
+    fn plan(self: Arc<Self>, change: &ImageChange, _: &mut Plan) {
+        if change.has_new_configs {
+            let is_confirmed = !change.image.state.is_recovering();
+            self.metrics.deletions.forget_refused(|it| is_confirmed || PREDICTED.contains(&it.reason));
+        }
+    }
+
     fn stop(&self) -> BoxFuture<'_, ()> {
         Box::pin(closing::close_logs(&self.cluster.env, &self.checkpoints))
     }
@@ -80,9 +94,29 @@ impl Replicas {
         load::start(self);
     }
 
-    /// Returns what retention and compaction are going to take of the users' logs here, and the deleted topics whose
-    /// time is over. Blocks.
+    /// Returns the deletions in users' topics that this node has refused, but for those of mirrors that have stopped since.
+    pub fn refused_deletions(&self) -> Pending {
+        let image = self.cluster.image();
+        let is_intended = |Deletion { reason, topic, .. }: &Deletion| match reason {
+            Reason::MirrorStart | Reason::MirrorDiverged | Reason::MirrorOffsets => {
+                image.state.mirrored(topic).is_some_and(|of| of.state.is_read_only())
+            }
+            _ => self.cluster.internal_topic(topic).is_none(),
+        };
+        let (refused, is_complete) = self.metrics.deletions.refused();
+        let mut pending = Pending::default();
+        pending.add(refused.into_iter().filter(is_intended));
+        if !is_complete {
+            pending.unknown.push("it has refused more deletions than it remembers".to_owned());
+        }
+        pending
+    }
+
+    /// Returns what retention and compaction are going to take of the users' logs here, the stray logs of partitions
+    /// that the metadata lacks, and the deleted topics whose time is over. Has the kept logs ask for their permits
+    /// now. Blocks.
     fn ask_logs(&self) -> Pending {
+        super::kept::enforce(self);
         let now = self.cluster.clocks.date(&*self.cluster.env);
         let mut pending = Pending::default();
         let all = self.partitions.all();
@@ -96,6 +130,21 @@ impl Replicas {
             .unknown
             .extend(self.unserved().iter().map(|(name, _)| format!("its log of {name} is not open")));
         let image = self.cluster.image();
+        for dir in self.broker_dirs().filter(|dir| !dir.data.is_unusable()) {
+            match dir.log_dir.stray_logs() {
+                Ok(strays) => pending.add(strays.into_iter().filter_map(|(name, id)| {
+                    let id = id.unwrap_or(TopicId::ZERO);
+                    let is_known =
+                        image.state.topic(id).is_some_and(|it| it.partition(name.partition).is_some());
+                    let extent = permit::Extent::Offsets(name.partition, Offset::ZERO..Offset::ZERO);
+                    (!is_known).then(|| Deletion {
+                        extent,
+                        ..Deletion::of_topic(Reason::UnknownTopic, &name.topic, id)
+                    })
+                })),
+                Err(error) => pending.unknown.push(format!("its stray logs cannot be read: {error}")),
+            }
+        }
         let kept_ms = self.cluster.config().undelete.kept_ms;
         pending.add(image.state.kept_ids().filter_map(|id| {
             let kept = image.state.kept_topic(id)?;
