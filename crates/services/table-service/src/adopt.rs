@@ -12,13 +12,15 @@ use chronik_table::table::Table;
 use chronik_types::permit::{Deletion, Extent, Reason};
 use chronik_types::{SortedSet, TopicId};
 
+use crate::catalog::FORMAT;
 use crate::create::{CLUSTER_ID, ID, succession};
+use crate::status::Handle;
 use crate::{Entry, Failure, Tables};
 
 impl Tables {
     /// Points `entry` at the newest whole state of its table. Returns whether that has changed it. The table must not
     /// be committed to if this fails: the newer files would then be swept.
-    pub(crate) async fn adopt_newer(&self, entry: &mut Entry) -> Result<bool, Failure> {
+    pub(crate) async fn adopt_newer(&self, handle: &Handle, entry: &mut Entry) -> Result<bool, Failure> {
         if entry.outside.is_some() || chronik_types::planted!(KeepStaleTable) {
             return Ok(false);
         }
@@ -30,15 +32,17 @@ impl Tables {
         // Without any, the table may have been created since the backup, or dropped and created again.
         let has_own = newer.iter().any(|object| folder_of(object) == own);
         let known = if has_own { entry.metadata.as_deref().and_then(names::version).unwrap_or(0) } else { 0 };
-        newer.retain(|object| {
-            names::version(&object.key) > Some(known) && (!has_own || folder_of(object) == own)
-        });
-        // A replaced table has its folder beside that of its successor.
-        let others = self.catalog.entries();
-        let taken: SortedSet<_> =
-            others.iter().filter_map(|other| self.files.key(&other.location).ok()).collect();
-        newer.retain(|object| {
-            has_own || !taken.contains(folder_of(object)) && succession(folder_of(object)) >= succession(&own)
+        // So may a table that has replaced it. The folders of the tables before it are beside its own, too.
+        let mut tables = self.catalog.entries();
+        tables.retain(|one| one.source_id() == entry.source_id() && (has_own || one.id != entry.id));
+        let latest = tables.iter().map(|one| succession(&one.location)).max();
+        newer.retain(|object| match folder_of(object) {
+            folder if folder == own => names::version(&object.key) > Some(known),
+            folder => {
+                Some(succession(folder)) > latest
+                    && names::version(&object.key) > Some(0)
+                    && entry.replaced_in.is_none()
+            }
         });
         newer.sort_by_key(|object| {
             (succession(folder_of(object)), names::version(&object.key), object.modified)
@@ -55,7 +59,8 @@ impl Tables {
             };
             let properties = &table.metadata.properties;
             // A mirror's topic has its source's id, and the two may share a bucket.
-            if !has_own && properties.get(CLUSTER_ID).is_none_or(|id| **id != *self.cluster.cluster_id) {
+            let is_other = folder != own;
+            if is_other && properties.get(CLUSTER_ID).is_none_or(|id| **id != *self.cluster.cluster_id) {
                 newer.retain(|other| folder_of(other) != folder);
                 continue;
             }
@@ -70,15 +75,25 @@ impl Tables {
                 url,
                 "the table goes on from a newer state in the object store"
             );
-            if !has_own {
+            let replaced = (has_own && is_other).then(|| entry.replaced());
+            if is_other {
                 entry.id = properties.get(ID).cloned().unwrap_or_default();
                 entry.location = location;
                 table.mode.name().clone_into(&mut entry.mode);
             }
-            if !has_own || entry.secret.is_none() {
+            if is_other || entry.secret.is_none() {
                 entry.secret = Some(self.files.url(secret, false));
             }
             entry.metadata = Some(url);
+            if let Some(old) = replaced {
+                *entry =
+                    Entry { format: FORMAT, created_ms: old.created_ms + 1, stop: None, ..entry.clone() };
+                self.store_entries(
+                    handle.leadership,
+                    &[&old, &*entry].map(|one| (one.topic_id(), Some(one))),
+                )
+                .await?;
+            }
             return Ok(true);
         }
         if !has_own && entry.metadata.is_some() {
@@ -94,9 +109,10 @@ impl Tables {
         let metadata = objects.iter().filter(|object| names::is_metadata(&object.key));
         let folders: SortedSet<_> =
             metadata.filter_map(|object| object.key.strip_prefix(&prefix)?.split('/').next()).collect();
+        let known: SortedSet<_> = self.catalog.entries().iter().map(|entry| entry.source_id()).collect();
         let unknown = folders.iter().filter_map(|folder| {
             let (topic, id) = folder.rsplit_once('-')?;
-            let id = Some(TopicId(id.parse().ok()?)).filter(|id| self.catalog.entry(*id).is_none())?;
+            let id = Some(TopicId(id.parse().ok()?)).filter(|id| !known.contains(id))?;
             Some(Deletion {
                 reason: Reason::Unserved,
                 topic: topic.into(),

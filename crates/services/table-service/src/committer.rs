@@ -122,7 +122,7 @@ async fn lead(tables: &Arc<Tables>, handle: &Arc<Handle>, tasks: &Arc<Tasks>) ->
             tables.store_entry(handle.leadership, handle.topic_id, Some(&entry)).await?;
         }
     }
-    let is_adopted = Box::pin(tables.adopt_newer(&mut entry)).await?;
+    let is_adopted = Box::pin(tables.adopt_newer(handle, &mut entry)).await?;
     let named = entry.clone();
     let work = async { Committer::load(tables, handle, tasks, entry, is_adopted).await?.run().await };
     let is_over = || (handle.is_drop_requested(&named) || handle.successor(&named).is_some()).then_some(());
@@ -405,7 +405,7 @@ impl<'a> Committer<'a> {
             });
             if plan.is_ok() && !has_expired_rows {
                 let deletions = &tables.coordinators.replicas.metrics.deletions;
-                let own = (Reason::TableRetention, entry.topic_id());
+                let own = (Reason::TableRetention, entry.source_id());
                 deletions.forget_refused(|it| (it.reason, it.topic_id) == own);
             }
             plan

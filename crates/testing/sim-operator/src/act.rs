@@ -302,6 +302,8 @@ impl Operator {
             ["table", "erase", topic, "--key", key, ..] => {
                 self.excuses.give(Excuse::Erase, &format!("{} {key}", topic.replace('.', "_")), word);
             }
+            // The new table begins at the start of the log.
+            ["table", "recreate", topic, ..] => self.excuses.give(Excuse::Outrun, topic, word),
             ["table", "drop", topic, ..] => {
                 self.excuses.give(Excuse::Drop, &topic.replace('.', "_"), word);
                 self.settings.ask(Level::Topic(topic.into()), vec![(TableMode::KEY.to_owned(), None)]);

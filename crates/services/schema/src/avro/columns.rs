@@ -1,5 +1,7 @@
 //! The [`crate::Plan`] of an Avro schema.
 
+use chronik_types::SortedMap;
+
 use super::binary::{Fault, Input};
 use super::logical::{Clock, Logical};
 use super::types::{Kind, Record, TypeId, Types};
@@ -161,18 +163,22 @@ impl Compiler<'_> {
 
     fn union(&mut self, branches: &[TypeId], depth: usize) -> Result<Step, TooWide> {
         let is_optional = branches.iter().filter(|branch| !self.is_null(**branch)).count() <= 1;
+        let types = self.types;
+        let simple =
+            |id: TypeId| types[id].named.as_ref().map_or(types[id].label(), |named| named.name.simple());
+        let mut counts = SortedMap::<_, usize>::new();
+        for branch in branches {
+            *counts.entry(simple(*branch)).or_default() += 1;
+        }
         let mut fields = Vec::new();
         let mut steps = Vec::new();
         for &branch in branches {
             let inner = depth + usize::from(!is_optional);
             let step = if self.is_null(branch) { None } else { Some(self.step(branch, inner)?) };
-            let ty = &self.types[branch];
-            // The full name tells two branches apart that differ only in their namespace.
-            let name = ty.named.as_ref().map_or(ty.label(), |named| named.name.simple());
-            let name = if fields.iter().any(|other: &Field| other.name == name) { ty.label() } else { name };
-            let number = ty.named.as_ref().map(|named| format!("{}#", named.name.full()));
+            // Full names tell branches apart that differ only in their namespace, whatever their order is.
+            let name = if counts[simple(branch)] > 1 { types[branch].label() } else { simple(branch) };
             if let Some(step) = &step {
-                let field = Field { number, ..Field::new(name, step.node) };
+                let field = Field::new(name, step.node);
                 fields.push(if is_optional { field } else { self.shape.field(field)? });
             }
             steps.push(step);

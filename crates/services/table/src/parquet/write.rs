@@ -112,7 +112,7 @@ impl FileWriter {
     ///
     /// # Errors
     /// [`Error::Parquet`] if the rows cannot be encoded. The file is unusable then.
-    pub fn write(&mut self, rows: Rows) -> Result<Bytes, Error> {
+    pub fn write(&mut self, mut rows: Rows) -> Result<Bytes, Error> {
         self.rows += rows.count() as u64;
         if let Some(index) = &mut self.index {
             index.add(&self.columns, &rows);

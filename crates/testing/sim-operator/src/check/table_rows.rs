@@ -73,7 +73,7 @@ impl<'a> Judge<'a> {
     ) -> Judge<'a> {
         let topic = table.entry.topic.as_str();
         let is_certain = |sent: &&Sent| {
-            table.entry.is_of(sent.topic_id)
+            table.entry.has_records_of(sent.topic_id)
                 && (sent.was_read || ledger.ending(sent) == Ending::Committed)
                 && (sent.is_sent_by_id || !excuses.covers(Excuse::Delete, topic, 0))
                 && !excuses.may_tear(sent)
@@ -132,7 +132,7 @@ impl<'a> Judge<'a> {
 
     fn is_key_erased(&self, key: &[u8]) -> bool {
         let subject = format!("{} {}", self.topic.replace('.', "_"), String::from_utf8_lossy(key));
-        self.table.entry.mode == "append" && self.excuses.covers(Excuse::Erase, &subject, 0)
+        self.table.entry.may_remove_rows() && self.excuses.covers(Excuse::Erase, &subject, 0)
     }
 
     /// Checks a view that has seen every loss of records.
@@ -224,7 +224,7 @@ impl<'a> Judge<'a> {
         let serial = text.split_once("record ").and_then(|(_, rest)| rest.split_once(" of ")?.0.parse().ok());
         let named: Option<&Sent> = serial.and_then(|serial: usize| self.ledger.records.get(serial));
         let is_here = |sent: &&Sent| {
-            self.table.entry.is_of(sent.topic_id)
+            self.table.entry.has_records_of(sent.topic_id)
                 && (sent.partition, sent.offset) == (row.partition, Some(row.offset))
                 && !sent.excuses.contains(&Excuse::Lose)
         };
@@ -362,7 +362,7 @@ impl<'a> Judge<'a> {
                 && due
                     .sent
                     .is_none_or(|it| it.value.is_none() || may_be_replaced(self.ledger, self.excuses, it))
-            || covers(Excuse::Outdate) && self.table.entry.mode == "append"
+            || covers(Excuse::Outdate) && self.table.entry.may_remove_rows()
             || self.is_key_erased(due.key)
             || self.ever(Excuse::Skip) && view.bad_records > 0
     }

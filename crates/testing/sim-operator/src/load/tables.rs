@@ -63,6 +63,8 @@ pub(crate) enum State {
 pub(crate) struct Entry {
     pub(crate) topic: String,
     topic_id: String,
+    /// The id of its topic, if a new table has replaced it.
+    replaced_in: Option<String>,
     pub(crate) mode: String,
     pub(crate) next_offsets: Vec<i64>,
     location: String,
@@ -92,6 +94,18 @@ pub(crate) struct Reader {
 }
 
 impl Entry {
+    /// Whether its rows are of this topic, also if it is no longer the topic's table.
+    pub(crate) fn has_records_of(&self, topic_id: TopicId) -> bool {
+        u128::from_str_radix(self.replaced_in.as_ref().unwrap_or(&self.topic_id), 16)
+            == Ok(topic_id.0.as_u128())
+    }
+
+    /// Whether rows may be erased or expire: in it, or in an append table that it has replaced.
+    pub(crate) fn may_remove_rows(&self) -> bool {
+        let is_successor = self.location.rsplit('/').next().is_some_and(|folder| folder.starts_with('r'));
+        self.mode == "append" || is_successor || self.replaced_in.is_some()
+    }
+
     pub(crate) fn is_of(&self, topic_id: TopicId) -> bool {
         u128::from_str_radix(&self.topic_id, 16) == Ok(topic_id.0.as_u128())
     }
@@ -119,6 +133,7 @@ impl Seen {
         table.entry = Entry {
             topic: text("topic").unwrap_or_default(),
             topic_id,
+            replaced_in: text("replaced_in"),
             mode: text("mode").unwrap_or_default(),
             next_offsets: json["next_offsets"]
                 .as_array()
