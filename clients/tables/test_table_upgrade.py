@@ -74,7 +74,7 @@ def test_tables_go_on_or_stop(servers):
 
     assert_contains(run("topic alter plain --set chronik.table.exclude=item", expect="failure"), "closed")
     run("topic alter logins --set retention.ms=-1")
-    run("topic alter logins --reset chronik.table.exclude --yes")
+    run("topic alter logins --unset chronik.table.exclude --yes")
     node.restart()
     assert_stopped("logins")
     assert_contains(run("table recreate logins --yes", expect="failure"), "--closed")
