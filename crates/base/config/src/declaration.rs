@@ -56,18 +56,18 @@ impl Declaration {
 
     /// Whether a closed table with these columns may store the field at a path of `chronik.table.exclude`.
     pub(crate) fn may_store(&self, path: &str) -> bool {
-        fn leads(ty: &ColumnType, path: &str, is_nested: bool) -> bool {
+        fn leads(ty: &ColumnType, path: &str, is_on_path: bool) -> bool {
             let plain = |name: &str| name.to_lowercase().replace(|letter| !is_plain(letter), "_");
             match ty {
-                ColumnType::Primitive(name) => name == "string" || name == "binary",
-                ColumnType::List(item) => leads(item, path, true),
-                ColumnType::Map(..) => true,
+                ColumnType::Primitive(name) => is_on_path && (name == "string" || name == "binary"),
+                ColumnType::List(item) => leads(item, path, is_on_path),
+                ColumnType::Map(_, value) => is_on_path || leads(value, path, false),
                 ColumnType::Struct(fields) => fields.iter().any(|(name, ty)| {
                     let mut steps = path.match_indices('.').map(|(at, _)| (&path[..at], &path[at + 1..]));
                     plain(name) == plain(path)
                         || steps.any(|(first, rest)| plain(first) == plain(name) && leads(ty, rest, true))
                         // A path need not name the branch of a union.
-                        || is_nested && matches!(ty, ColumnType::Struct(_)) && leads(ty, path, true)
+                        || !matches!(ty, ColumnType::Primitive(_)) && leads(ty, path, is_on_path)
                 }),
             }
         }

@@ -68,6 +68,8 @@ crate::field::messages! {
         pub rows: u64,
         /// The other rows whose keys are not text, if a key was given.
         pub binary_keys: u64,
+        /// Whether the table has been closed without `_kafka_key`.
+        pub lacks_keys: bool,
         /// By partition, the table's next offset and the topic's high watermark, or `i64::MAX` if that is unknown.
         pub offsets: Vec<(i64, i64)>,
         /// The number of tables that topics of this name have, or have left behind.

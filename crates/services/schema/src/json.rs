@@ -51,12 +51,14 @@ pub struct Leniency {
 }
 
 impl Json {
-    /// Returns the object within what Kafka Connect's `JsonConverter` writes, and any other value as it is.
+    /// Returns the payload of what Kafka Connect's `JsonConverter` writes, and any other value as it is.
     #[must_use]
     pub fn without_envelope(self) -> Json {
-        let is_schema = |it: &Json| it.is_null() || it.get("type").and_then(Json::as_str) == Some("struct");
-        let is_wrapped =
-            self.get("schema").is_some_and(is_schema) && matches!(self.get("payload"), Some(Json::Object(_)));
+        let types = "boolean int8 int16 int32 int64 float double bytes string array map struct";
+        let is_schema = |it: &Json| {
+            it.is_null() || types.split(' ').any(|ty| it.get("type").and_then(Json::as_str) == Some(ty))
+        };
+        let is_wrapped = self.get("schema").is_some_and(is_schema) && self.get("payload").is_some();
         match self {
             Json::Object(mut both) if is_wrapped && both.len() == 2 => {
                 both.swap_remove("payload").unwrap_or_default()

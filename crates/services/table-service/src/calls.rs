@@ -78,11 +78,9 @@ pub(crate) fn add_handlers(service: &Arc<Tables>, handlers: &mut Handlers) {
 
 fn refusal(failure: &Failure) -> Refusal {
     let code = match failure {
-        Failure::NotAppend
-        | Failure::NotActive
-        | Failure::NoKeys
-        | Failure::Excluded(_)
-        | Failure::OtherMode(_) => ErrorCode::InvalidRequest,
+        Failure::NotAppend | Failure::NotActive | Failure::Excluded(_) | Failure::OtherMode(_) => {
+            ErrorCode::InvalidRequest
+        }
         _ => ErrorCode::KafkaStorageError,
     };
     Refusal::new(code, failure.to_string())

@@ -13,7 +13,7 @@ use chronik_table::columns::OWN_PREFIX;
 use chronik_table::metadata::{Metadata, Properties};
 use chronik_table::names::{self, Namer};
 use chronik_table::progress::{Position, Progress};
-use chronik_table::removals::Removals;
+use chronik_table::removals::{Offsets, Removals, Removed, raise};
 use chronik_table::table::{Change, Table};
 use chronik_table::upsert::Warning;
 use chronik_types::permit::{Extent, Reason};
@@ -106,26 +106,38 @@ impl Tables {
 
     /// Returns the first commit of a table that replaces `old`. It names the rows that must not come back.
     pub(crate) async fn inherit(&self, table: &Table, old: &Entry) -> Result<Change, Failure> {
-        if old.metadata.is_none() && old.outside.is_none() {
-            return Ok(Change::default());
+        let mut all = Removed::default();
+        // A row may have been erased only from an earlier table, if the later ones had none for its record.
+        for other in self.catalog.entries() {
+            let is_created = other.metadata.is_some() || other.outside.is_some();
+            if is_created && !other.is_dropping && other.replaced_in == old.replaced_in {
+                let source = self.open(&mut Entry::clone(&other)).await?;
+                let Removed { erased, removals } = self.files.removed(&source).await?;
+                let read = Progress::of(&source.metadata.properties).ok_or(Error::Properties)?.next_offsets();
+                all.erased.extend(erased);
+                all.removals.expired_until = all.removals.expired_until.max(removals.expired_until);
+                let is_unknown = removals.expired_until.is_some() && removals.expired_below.is_empty();
+                raise(
+                    &mut all.removals.expired_below,
+                    if is_unknown { read.clone() } else { removals.expired_below },
+                );
+                raise(&mut all.removals.inherited_below, removals.inherited_below);
+                raise(&mut all.removals.inherited_below, read);
+            }
         }
-        let source = self.open(&mut old.clone()).await?;
-        let mut removals = self.copy_removals(&source, table).await?;
-        let read = Progress::of(&source.metadata.properties).ok_or(Error::Properties)?.next_offsets();
-        let ends = &mut removals.inherited_below;
-        ends.resize(ends.len().max(read.len()), 0);
-        ends.iter_mut().zip(read).for_each(|(end, next)| *end = next.max(*end));
-        Ok(Change { properties: removals.properties(), ..Change::default() })
+        Ok(Change { properties: self.store_removed(table, all).await?, ..Change::default() })
     }
 
-    /// Returns what `source` has removed, for the next commit to `table`.
-    async fn copy_removals(&self, source: &Table, table: &Table) -> Result<Removals, Failure> {
-        let mut removals = Removals::of(&source.metadata.properties)?;
-        if removals.erasure.is_some() {
-            let erased = self.files.removed(source).await?.erased;
+    /// Returns the properties with which the next commit to `table` takes over what others have removed.
+    async fn store_removed(
+        &self,
+        table: &Table,
+        Removed { erased, mut removals }: Removed,
+    ) -> Result<Properties, Failure> {
+        if removals.erasure.is_some() || erased != Offsets::default() {
             removals.erasure = Some(self.store_erased(table, erased).await?);
         }
-        Ok(removals)
+        Ok(removals.properties())
     }
 
     /// Loads the table of an entry, and first creates it in its catalog if need be. That changes the entry, which the
@@ -305,7 +317,8 @@ impl Tables {
         let groups: Vec<_> = source.data_files().map(|entry| vec![Arc::clone(entry)]).collect();
         let added = self.rewrite((&source, &source.deletes()?), &groups, table).await.map_err(failed)?;
         tracing::info!(topic = %handle.topic, origin, files = added.len(), "the table of the restored topic is copied");
-        let properties = self.copy_removals(&source, table).await.map_err(failed)?.properties();
+        let properties =
+            self.store_removed(table, self.files.removed(&source).await.map_err(failed)?).await?;
         Ok(Some((Change { columns: Some(source.columns), added, properties, ..Change::default() }, progress)))
     }
 

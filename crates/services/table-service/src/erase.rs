@@ -14,6 +14,7 @@ use chronik_runtime::owner::Party;
 use chronik_table::cell::Cell;
 use chronik_table::columns::{Columns, KEY, OFFSET, PARTITION};
 use chronik_table::manifest::Content;
+use chronik_table::progress::Progress;
 use chronik_table::removals::{Erasure, Offsets, Removals};
 use chronik_table::rows::Rows;
 use chronik_table::table::{Change, Table};
@@ -22,7 +23,7 @@ use chronik_types::{Offset, PartitionIndex};
 
 use crate::ingest::SERVICE;
 use crate::output::Output;
-use crate::{Entry, Failure, Tables, config_of};
+use crate::{Entry, Failure, Tables};
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -73,13 +74,9 @@ impl Tables {
         if table.mode != TableMode::Append && !self.is_orphaned(entry) && entry.replaced_in.is_none() {
             return Err(Failure::NotAppend);
         }
-        let config = config_of(&self.cluster.image().state, entry.topic_id());
-        if selection.key.is_some() && config.is_closed && !config.declaration().is_ok_and(|own| own.keeps_key)
-        {
-            return Err(Failure::NoKeys);
-        }
         let mut removals = Removals::of(&table.metadata.properties)?;
         let erased = Erased {
+            lacks_keys: Progress::of(&table.metadata.properties).is_some_and(|progress| progress.lacks_keys),
             offsets: self.offsets_and_ends(entry).await,
             tables: self
                 .catalog

@@ -28,8 +28,6 @@ pub enum Failure {
     NotAppend,
     #[error("a new table is filled from the topic, which must exist and have chronik.table on")]
     NotActive,
-    #[error("the table is closed, and has no keys; erase its rows with --offsets")]
-    NoKeys,
     #[error(
         "Chronik 1.0 has left fields out of this table, so a new one must be closed, and its columns must not hold \
          these: {0}; give --closed and --columns"

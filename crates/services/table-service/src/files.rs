@@ -175,14 +175,14 @@ impl Files {
 
     /// Reads which rows a table has erased, or dropped by retention.
     pub(crate) async fn removed(&self, table: &Table) -> Result<Removed, Failure> {
-        let Removals { expired_until, erasure, inherited_below } = Removals::of(&table.metadata.properties)?;
+        let removals = Removals::of(&table.metadata.properties)?;
         let mut erased = Offsets::default();
-        if let Some(erasure) = erasure {
+        if let Some(erasure) = &removals.erasure {
             let bytes = self.get(&erasure.offsets).await?;
             erased =
                 self.compute(move || Offsets::decode(&bytes)).await.map_err(unreadable(&erasure.offsets))?;
         }
-        Ok(Removed { erased, expired_until, inherited_below })
+        Ok(Removed { erased, removals })
     }
 
     /// Whether a file's checksums are verified. Files of other engines have none.

@@ -220,7 +220,12 @@ impl Binder<'_> {
         let is_declared = self.declared.contains(&id);
         let is_union = shape.unions.contains(&node);
         // A declaration writes a union as the struct of its branches.
-        column.is_union |= is_union && is_declared;
+        if is_union
+            && is_declared
+            && let (Type::Struct(own), Node::Struct(branches)) = (&column.ty, &shape.nodes[node])
+        {
+            column.is_union |= own.iter().all(|one| branches.iter().any(|branch| branch.name == one.source));
+        }
         let is_same_kind = is_union == column.is_union || self.author == Author::Declaration;
         match (&mut column.ty, &shape.nodes[node], self.author) {
             (Type::Primitive(own), Node::Primitive(other), _) if !is_declared && promotes(*own, *other) => {

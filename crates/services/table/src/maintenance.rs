@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize};
 use crate::ages::Ages;
 use crate::manifest::Entry;
 use crate::metadata::{Metadata, Properties};
-use crate::removals::Removals;
+use crate::progress::Progress;
+use crate::removals::{Removals, raise};
 use crate::table::{Deletes, Table};
 use crate::{Error, names};
 
@@ -100,6 +101,10 @@ pub fn plan(
         let mut removals = Removals::of(&table.metadata.properties)?;
         removals.expired_until =
             removed().map(|entry| entry.file.newest).fold(removals.expired_until, Ord::max);
+        raise(
+            &mut removals.expired_below,
+            Progress::of(&table.metadata.properties).ok_or(Error::Properties)?.next_offsets(),
+        );
         return Ok(Plan { outdated, properties: removals.properties(), merges: Merges::new() });
     }
     if !policy.is_maintained {

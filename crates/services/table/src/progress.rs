@@ -22,6 +22,8 @@ const WARNINGS: &str = "chronik.warnings";
 const EXTRA: &str = "chronik.extra-rows";
 const FIRST_ENDS: &str = "chronik.first-ends";
 const CLOSED: &str = "chronik.closed";
+const HAD_OWN: &str = "chronik.had-keys-and-headers";
+const LACKS_KEYS: &str = "chronik.lacks-keys";
 const STOP: &str = "chronik.stop";
 const UPSERTS: &str = "chronik.upserts";
 const REPLAYS: &str = "chronik.replays";
@@ -52,6 +54,10 @@ pub struct Progress {
     pub first_ends: Vec<i64>,
     /// Whether the table was closed for all its rows.
     is_closed: bool,
+    /// Whether some of those may have keys, and headers.
+    had_own: [bool; 2],
+    /// Whether some rows may lack the keys of their records.
+    pub lacks_keys: bool,
     pub stop: Option<Stop>,
     pub upserts: upsert::State,
     /// The partitions that an upsert table reads again from their starts, each with the position at which that ends.
@@ -138,6 +144,8 @@ impl Progress {
             extra_rows: read(properties, EXTRA)?,
             first_ends: read(properties, FIRST_ENDS)?,
             is_closed: read(properties, CLOSED)?,
+            had_own: read(properties, HAD_OWN)?,
+            lacks_keys: read(properties, LACKS_KEYS)?,
             stop: read(properties, STOP)?,
         })
     }
@@ -167,6 +175,8 @@ impl Progress {
             (WARNINGS, json!(self.warnings)),
             (EXTRA, json!(self.extra_rows)),
             (FIRST_ENDS, json!(self.first_ends)),
+            (HAD_OWN, json!(self.had_own)),
+            (LACKS_KEYS, json!(self.lacks_keys)),
             (CLOSED, json!(self.is_closed)),
         ];
         all.into_iter()
@@ -200,9 +210,12 @@ impl Progress {
 
     /// Notes whether the next rows are those of a closed table, and warns while earlier ones may have more.
     pub fn note_closed(&mut self, is_closed: bool, converter: &Converter) {
-        self.is_closed =
-            is_closed && (self.is_closed || self.positions.iter().all(|at| at.next <= Offset::ZERO));
-        if is_closed && !(self.is_closed && converter.is_all_declared()) {
+        let has_read = self.positions.iter().any(|at| at.next > Offset::ZERO);
+        let keeps = converter.keeps_own();
+        self.is_closed = is_closed && (self.is_closed || !has_read);
+        self.had_own = [0, 1].map(|at| is_closed && (keeps[at] || self.had_own[at] && has_read));
+        self.lacks_keys = !keeps[0] || self.lacks_keys && has_read;
+        if is_closed && !(self.is_closed && self.had_own == keeps && converter.is_all_declared()) {
             self.warn_of(Warning::ClosedLate);
         } else {
             self.end_warning(Warning::ClosedLate);

@@ -19,6 +19,8 @@ const PROPERTY: &str = "chronik.removals";
 pub struct Removals {
     /// The newest timestamp of a row that retention has removed, in microseconds.
     pub expired_until: Option<i64>,
+    /// By partition, how far the table had read then. Empty if that is unknown.
+    pub expired_below: Vec<i64>,
     pub erasure: Option<Erasure>,
     /// By partition, how far the tables had read that this one replaces. No removed record below gets a row.
     pub inherited_below: Vec<i64>,
@@ -43,22 +45,28 @@ pub struct Offsets(SortedMap<PartitionIndex, RoaringTreemap>);
 #[derive(Default)]
 pub struct Removed {
     pub erased: Offsets,
-    /// As in [`Removals`].
-    pub expired_until: Option<i64>,
-    pub inherited_below: Vec<i64>,
+    pub removals: Removals,
 }
 
 impl Removed {
     /// Whether an earlier table has removed a record's row. A late record that it has never read gets one.
     pub fn is_inherited(&self, partition: PartitionIndex, offset: Offset, micros: Option<i64>) -> bool {
-        self.inherited_below.get(partition.0 as usize).is_some_and(|end| offset.0 < *end)
+        self.removals.inherited_below.get(partition.0 as usize).is_some_and(|end| offset.0 < *end)
             && self.has(partition, offset, micros)
     }
 
     /// `micros` is the record's timestamp.
     pub fn has(&self, partition: PartitionIndex, offset: Offset, micros: Option<i64>) -> bool {
-        self.erased.contains(partition, offset) || micros.is_some() && micros <= self.expired_until
+        let Removals { expired_until, expired_below, .. } = &self.removals;
+        let was_read = expired_below.is_empty() || Some(&offset.0) < expired_below.get(partition.0 as usize);
+        self.erased.contains(partition, offset) || was_read && micros.is_some() && micros <= *expired_until
     }
+}
+
+/// Raises each of `ends` to the offset of its partition in `others`.
+pub fn raise(ends: &mut Vec<i64>, others: Vec<i64>) {
+    ends.resize(ends.len().max(others.len()), 0);
+    ends.iter_mut().zip(others).for_each(|(end, other)| *end = other.max(*end));
 }
 
 impl Removals {
@@ -80,6 +88,12 @@ impl Offsets {
 
     pub fn contains(&self, partition: PartitionIndex, offset: Offset) -> bool {
         self.0.get(&partition).is_some_and(|own| own.contains(offset.0.cast_unsigned()))
+    }
+
+    pub fn extend(&mut self, other: Offsets) {
+        for (partition, offsets) in other.0 {
+            *self.0.entry(partition).or_default() |= offsets;
+        }
     }
 
     /// Stores consecutive offsets as ranges.
@@ -114,6 +128,24 @@ impl Offsets {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_successor_leaves_out_only_what_was_removed() {
+        let removals = Removals {
+            expired_until: Some(50),
+            expired_below: vec![5],
+            inherited_below: vec![9],
+            erasure: None,
+        };
+        let mut removed = Removed { removals, ..Removed::default() };
+        removed.erased.insert(PartitionIndex(0), Offset(8));
+        let is_left_out =
+            |(offset, micros)| removed.is_inherited(PartitionIndex(0), Offset(offset), Some(micros));
+        assert_eq!(
+            [(4, 50), (4, 51), (5, 50), (8, 99), (9, 1)].map(is_left_out),
+            [true, false, false, true, false]
+        );
+    }
 
     #[test]
     fn offsets_are_read_back_or_refused() {

@@ -21,6 +21,8 @@ pub struct Stop {
     /// The paths of `chronik.table.exclude`.
     pub excluded: Vec<String>,
     is_debezium: bool,
+    /// Whether it has matched keys of several encodings.
+    keys_move: bool,
 }
 
 impl Stop {
@@ -29,8 +31,16 @@ impl Stop {
         let is_debezium = config.unwraps_debezium
             || progress.upserts.has_placeholders
             || EVENT_COLUMNS.iter().any(|name| columns.named(name).is_some());
-        let stop = Stop { held_until_ms: now.0 + HOLD_MS, excluded: config.excluded.clone(), is_debezium };
-        (is_debezium || progress.upserts.keys_move || !config.leaves_out(&stop.excluded)).then_some(stop)
+        let keys_move = progress.upserts.keys_move;
+        let mut excluded = config.excluded.clone();
+        if is_debezium {
+            // These paths were meant within an event's rows.
+            excluded.extend(
+                config.excluded.iter().flat_map(|path| [format!("before.{path}"), format!("after.{path}")]),
+            );
+        }
+        let must_stop = is_debezium || keys_move || !config.leaves_out(&excluded);
+        must_stop.then_some(Stop { held_until_ms: now.0 + HOLD_MS, excluded, is_debezium, keys_move })
     }
 
     /// Says why, and how to go on.
@@ -39,7 +49,15 @@ impl Stop {
         let mut steps = Vec::new();
         if self.is_debezium {
             causes.push("Debezium's events are no longer unwrapped (chronik.table.unwrap) or completed");
-            steps.push("have Debezium write plain rows and tombstones with ExtractNewRecordState, and a new snapshot");
+            steps.push("have Debezium write plain rows and tombstones with ExtractNewRecordState");
+        }
+        if self.keys_move {
+            causes.push("it has matched keys of several schemas, which are now compared as bytes");
+        }
+        if self.is_debezium || self.keys_move {
+            steps.push(
+                "empty the topic and have every key sent again, or its old records bring deleted rows back",
+            );
         }
         if self.excluded.is_empty() {
             steps.push("run `chronik table recreate`");
@@ -48,9 +66,6 @@ impl Stop {
             steps.push(
                 "run `chronik table recreate --closed --columns ...` with the fields that may be stored",
             );
-        }
-        if causes.is_empty() {
-            causes.push("it has matched keys of several schemas, and keys are now compared as bytes");
         }
         let until = jiff::Timestamp::from_second(self.held_until_ms / 1000).unwrap_or_default();
         format!(

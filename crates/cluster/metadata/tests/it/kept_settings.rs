@@ -154,3 +154,17 @@ fn the_keys_of_an_upsert_table_never_move() {
         assert_eq!(cluster.ask(grow).remove(0).1.err().map(|error| error.code), refusal);
     }
 }
+
+#[test]
+fn a_table_setting_that_is_gone_or_malformed_is_refused() {
+    for (settings, remedy) in [
+        ("chronik.table.exclude=password", "--closed"),
+        ("chronik.table.unwrap=debezium", "ExtractNewRecordState"),
+        ("chronik.table.columns=a:text", "a type"),
+        ("chronik.table=append chronik.table.closed=true", "set chronik.table.columns"),
+        ("chronik.table=upsert chronik.table.closed=true chronik.table.columns=a:int", "add _kafka_key"),
+    ] {
+        let refusal = format!("{:?}", alter(&mut cluster(), &owner_of(settings), settings));
+        assert!(refusal.contains(remedy), "{refusal}");
+    }
+}

@@ -62,9 +62,9 @@ impl TableSchemas {
                 && part == Part::Value
                 && may_read(state, &TableAccess(&self.cluster, topic), version)
         };
-        // Equal schemas have one id, whatever their subjects are.
+        // Equal schemas have one id, whatever their subjects are. The first context that has the id counts.
         let of_record = || {
-            let version = state.version_of_record(topic, part, id, Subjects::WithTopicPrefix)?;
+            let version = state.version_of_record(topic, part, id, Subjects::Any)?;
             state.with_id(version.context(), version.id).iter().find(is_own)
         };
         let of_topic = state.version_of_record(topic, part, id, Subjects::OfTopic);

@@ -120,7 +120,8 @@ struct Row {
     /// The value's fields as a struct, and the decoded key.
     fields: Cell,
     key: Cell,
-    has_schema: bool,
+    /// See [`Placer::prints`].
+    prints: bool,
     errors: Vec<String>,
     converted: Converted,
 }
@@ -174,6 +175,11 @@ impl Converter {
     /// Returns the columns that all rows so far fit. The pointer changes only if they do.
     pub fn columns(&self) -> &Arc<Columns> {
         &self.layout.columns
+    }
+
+    /// Whether rows get the keys of their records, and the headers.
+    pub(crate) fn keeps_own(&self) -> [bool; 2] {
+        [self.layout.keeps_key, self.layout.keeps_headers]
     }
 
     /// Whether the declaration has all columns of the values, at all depths.
@@ -364,7 +370,8 @@ impl Layout {
         let shape = value.reader.shape();
         let whole = if let Node::Struct(_) = shape.nodes[shape.root] { None } else { Some(WHOLE) };
         let (cell, omitted) = value.cell()?;
-        row.has_schema = true;
+        // JSON is not validated, so any field may hold members that nobody has declared.
+        row.prints = !(self.evolver.is_closed && value.reader.author() == Author::Subject { is_json: true });
         row.fields = match cell {
             _ if whole.is_some() => Cell::Struct(vec![(WHOLE.to_owned(), cell)]),
             Cell::Branch(branch) => Cell::Struct(vec![*branch]),
@@ -394,7 +401,7 @@ impl Layout {
             let key = [(columns::DECODED_KEY.to_owned(), std::mem::take(&mut row.key))];
             placer.fields(&self.top, &key, Parent::Row, Names::Own)?;
         }
-        placer.prints = row.has_schema;
+        placer.prints = row.prints;
         placer.only = is_closed.then_some(&self.evolver.declared);
         if let Cell::Struct(fields) = &row.fields {
             placer.fields(&self.top, fields, Parent::Row, Names::Writer)?;

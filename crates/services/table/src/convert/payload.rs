@@ -223,7 +223,10 @@ impl Payload<'_> {
         }
         let object =
             Json::parse(text).map_err(|error| bad(self.part, format_args!("it is not JSON: {error}")))?;
-        Ok(object.without_envelope().into())
+        match object.without_envelope() {
+            object @ Json::Object(_) => Ok(object.into()),
+            _ => Err(bad(self.part, "the payload of Connect's JSON is no object")),
+        }
     }
 
     pub(super) fn read(&self, sink: &mut dyn Sink) -> Result<(), Halt> {

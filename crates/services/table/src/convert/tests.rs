@@ -239,6 +239,7 @@ fn plain_json_fills_the_declared_columns_and_adds_none() {
     assert_eq!([topic.column("price"), topic.column("counts")], ["20 null", r#"{"a":1} null"#]);
     assert_eq!(topic.column("at"), r#"null "2027-01-07T11:00:00Z""#);
     assert_eq!(topic.column(columns::EXTRA), r#""{\"by.new\":2}" "{\"price\":\"5\"}""#);
+    assert!(topic.add_bytes(br#"{"schema":null,"payload":null}"#).is_bad);
     assert_eq!(Topic::plain("", &lines).columns(), "value binary");
 }
 
@@ -256,6 +257,18 @@ fn a_declaration_adds_and_promotes_and_no_subject_changes_it() {
 }
 
 #[test]
+fn a_declared_struct_is_a_union_only_if_it_names_branches() {
+    let place = r#"{"type":"record","name":"P","fields":[{"name":"city","type":"string"}]}"#;
+    let schema = record(&format!(r#"{{"name":"x","type":[{place},"int"]}}"#));
+    for (columns, is_bad) in
+        [("x struct<city: string>", true), ("x struct<P: struct<city: string>, int: int>", false)]
+    {
+        let mut topic = Topic::new(&[(TableConfig::COLUMNS, columns)], Format::Avro, &[&schema]);
+        assert_eq!(topic.add(0, r#"{"x":1}"#).is_bad, is_bad);
+    }
+}
+
+#[test]
 fn a_closed_table_stores_nothing_that_is_not_declared() {
     let schema = record(
         r#"{"name":"id","type":"int"},{"name":"pin","type":"string"},
@@ -266,7 +279,7 @@ fn a_closed_table_stores_nothing_that_is_not_declared() {
     topic.reload(&[(TableConfig::COLUMNS, "id int, note string"), (TableConfig::CLOSED, "true")]).unwrap();
     let mut progress = Progress::default();
     progress.note_closed(true, &topic.converter);
-    assert!(progress.warnings.contains_key("closed"));
+    assert!(progress.warnings.contains_key("closed") && progress.lacks_keys);
     for _ in 0..2 {
         topic.add(0, r#"{"id":2,"pin":"secret","pins":["secret"]}"#);
     }

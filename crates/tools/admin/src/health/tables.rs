@@ -49,7 +49,7 @@ pub fn table(table: &Table) -> Vec<Finding> {
             totals.missed_offsets,
             "offset",
             "deleted from the topic before they were written to the table",
-            "if you need those rows, produce the records again; the table's property chronik.gaps names the offsets, \
+            "if you need those rows, produce the records again; the table's property chronik.gaps names the offsets \
              that DeleteRecords, retention or a full disk has removed",
         ),
         (

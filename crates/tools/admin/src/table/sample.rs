@@ -106,27 +106,20 @@ fn widen(own: &mut ColumnType, other: ColumnType) {
     }
 }
 
-/// Adds the `sampled` fields that are not `declared` yet. One that the table has already keeps its `known` type.
-pub fn add_columns(declared: &mut Fields, sampled: &[(String, ColumnType)], known: &[(String, ColumnType)]) {
-    for (name, ty) in sampled {
-        let known = known.iter().find(|(own, _)| own == name).map(|(_, ty)| ty);
-        let at = declared.iter().position(|(own, _)| own == name).unwrap_or(declared.len());
-        if at == declared.len() {
-            declared.push((name.clone(), known.unwrap_or(ty).clone()));
+/// Adds the fields that are not `declared` yet, at any depth.
+pub fn add_columns(declared: &mut Fields, others: Fields) {
+    fn add(own: &mut ColumnType, other: ColumnType) {
+        match (own, other) {
+            (ColumnType::Struct(own), ColumnType::Struct(others)) => add_columns(own, others),
+            (ColumnType::List(own), ColumnType::List(other)) => add(own, *other),
+            _ => {}
         }
-        add_within(&mut declared[at].1, ty, known);
     }
-}
-
-fn add_within(declared: &mut ColumnType, sampled: &ColumnType, known: Option<&ColumnType>) {
-    match (declared, sampled) {
-        (ColumnType::Struct(own), ColumnType::Struct(more)) => {
-            add_columns(own, more, if let Some(ColumnType::Struct(known)) = known { known } else { &[] });
+    for (name, other) in others {
+        match declared.iter_mut().find(|(own, _)| *own == name) {
+            Some((_, own)) => add(own, other),
+            None => declared.push((name, other)),
         }
-        (ColumnType::List(own), ColumnType::List(more)) => {
-            add_within(own, more, if let Some(ColumnType::List(known)) = known { Some(known) } else { None });
-        }
-        _ => {}
     }
 }
 
@@ -146,15 +139,11 @@ mod tests {
         ] {
             add_value(&mut sampled, Json::parse(line).unwrap());
         }
-        let mut declared = Declaration::parse("n int").unwrap();
-        add_columns(
-            &mut declared.columns,
-            &sampled,
-            &Declaration::parse("by struct<id: double>, x int").unwrap().columns,
-        );
+        let mut declared = Declaration::parse("n int, by struct<id: double>").unwrap();
+        add_columns(&mut declared.columns, sampled);
         assert_eq!(
             declared.to_string(),
-            r#"n int, price double, by struct<id: double, "a b": boolean>, k long, tags list<string>"#
+            r#"n int, by struct<id: double, "a b": boolean>, price double, k long, tags list<string>"#
         );
     }
 }

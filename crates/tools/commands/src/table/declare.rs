@@ -87,9 +87,18 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
         );
         let known = table.as_ref().map(|table| table.columns(&mut client)).transpose()?.unwrap_or_default();
         let mut known = Declaration::parse(&known.declaration).map_err(|why| anyhow!(why))?;
-        // No JSON fits the column that has held whole values.
-        known.columns.retain(|(name, ty)| name != "value" || ty.to_string() != "binary");
-        add_columns(&mut declared.columns, &sampled, &known.columns);
+        let has_whole =
+            known.columns.extract_if(.., |(name, ty)| name == "value" && ty.to_string() == "binary").count()
+                > 0;
+        add_columns(&mut declared.columns, known.columns);
+        add_columns(&mut declared.columns, sampled);
+        ensure!(
+            !has_whole
+                || declared.columns.iter().all(|(name, ty)| name != "value" || ty.to_string() == "binary"),
+            "the table's column value has whole records, and cannot take the member of that name; run \
+             `chronik table recreate {topic} --columns '{}'`",
+            printable(&declared.to_string())
+        );
     }
     let mut changes = changes(Some(&declared), *closed);
     let former = table.as_ref().and_then(|table| TableMode::named(&table.status.mode));

@@ -51,7 +51,14 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     let topic = table.status.topic.clone();
     let is_single = !table.has_topic() && arguments.name != topic;
     let mut tables = if is_single { vec![table] } else { table.with_former(&mut client)? };
+    let mut obstacles = Vec::new();
     if arguments.key.is_none() {
+        if tables.len() > 1 && !tables[0].has_topic() {
+            let others = joined(tables[1..].iter().map(|it| &it.status.name), ", ");
+            obstacles.push(format!(
+                "{topic} is deleted, and has also left {others}: name each that has these records"
+            ));
+        }
         // An offset means another record in a deleted topic.
         let first = tables[0].status.id.clone();
         tables.retain(|one| one.status.id == first || one.status.is_replaced());
@@ -77,15 +84,21 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     }
     selection.is_dry_run = arguments.dry_run;
     let mut results = Vec::new();
-    let mut obstacles = Vec::new();
     for table in &tables {
         let (erased, obstacle) = if arguments.dry_run {
             (table.erase(&mut client, &selection)?, None)
         } else {
             table.erase_all(&mut client, &selection)?
         };
+        if erased.lacks_keys && arguments.key.is_some() {
+            obstacles.push(format!("{} was closed without _kafka_key: give --offsets", table.status.name));
+        }
         results.push(erased);
         obstacles.extend(obstacle);
+    }
+    let id = &tables[0].status.id;
+    if tables[0].has_topic() && !id.is_empty() && Table::named(&mut client, &topic)?.status.id != *id {
+        obstacles.push(format!("{topic} has got a new table meanwhile: repeat this"));
     }
     if results.iter().all(|one| one.rows == 0) && results.iter().any(|one| one.binary_keys > 0) {
         obstacles.push(
