@@ -47,8 +47,10 @@ def await_table(run, name, /, **expected):
 
 
 def recreate(run, topic, options=""):
-    """Returns the name of the former table."""
-    return json.loads(run(f"table recreate {topic} {options} --yes -o json"))["formerName"]
+    """Returns the name of the former table, once the new one has begun."""
+    former = json.loads(run(f"table recreate {topic} {options} --yes -o json"))["formerName"]
+    proc.wait_until("the new table has begun", lambda: await_table(run, topic)["snapshots"])
+    return former
 
 
 def get(url):
@@ -162,7 +164,8 @@ def test_each_command_needs_the_rights_that_the_guide_names(broker, run, tmp_pat
 def test_lag_columns_and_rows_are_shown(broker, run):
     run("topic create slow -c chronik.table=append -c chronik.table.interval.ms=1h "
         "-c 'chronik.table.columns=item string, price double'")
-    await_table(run, "slow", snapshots=1)
+    # One commit has the declaration, and one the first round.
+    await_table(run, "slow", snapshots=2)
     run("produce slow", stdin='{"item": "green tea", "price": 2.5}\n' * 100)
     await_table(run, "slow", rows=0, lag=100)
     run("topic alter slow --set chronik.table.interval.ms=100")

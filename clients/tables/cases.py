@@ -223,7 +223,8 @@ def plain_json(topic):
         "item string, price double, id long, paid boolean, sizes list<long>, "
         "place struct<city: string, height: double>, lines list<struct<sku: string, count: long>>")})
     topic.declared = members(item="string", price="number", id="integer", paid="boolean",
-                             sizes=typed("array", items=typed("integer")), place=members(city="string", height="number"),
+                             sizes=typed("array", items=typed("integer")),
+                             place=members(city="string", height="number"),
                              lines=typed("array", items=members(sku="string", count="integer")))
     first = {"item": TEXTS, "price": [20, -3, 0], "id": LONGS, "paid": [True, False, None], "sizes": [[1, 2], [3]],
              "place": [{"city": "Bonn", "height": 60}, None], "lines": [[{"sku": "a", "count": 2}]]}

@@ -1,7 +1,7 @@
 """A database, Debezium, Chronik, DuckDB: after random changes of rows and columns, the table equals the database's.
 
 The connectors have the settings of docs/use/debezium.md. One writes Avro and the other Connect's JSON, each to three
-partitions, and a broker is killed in each step. A step that the records do not tell of is followed by the guide's remedy.
+partitions, and a broker is killed in each step. If the records do not tell of a step, the guide's remedy follows.
 """
 
 import re

@@ -153,9 +153,9 @@ def own_fault(reader, case, path, kind):
     """Returns the number of the page's note on a fault of the reader that this filter meets, if any."""
     if reader == "ClickHouse" and isinstance(kind, dict):
         return 2
-    if case != "changes" or len(path) == 1:
-        return None
-    return 3 if reader == "ClickHouse" or (reader == "Daft" and path[1] == "country") else None
+    if reader == "ClickHouse" and case in ("changes", "plain", "bad") and len(path) > 1:
+        return 3
+    return 3 if (reader, case, path[1:]) == ("Daft", "changes", ("country",)) else None
 
 
 @pytest.mark.parametrize("case", short_form(CASES, "avro", "protobuf", "json", "bad", "upserts", "merged-changes"))
