@@ -63,6 +63,13 @@ def test_keys_are_compared_as_bytes_even_if_they_are_decoded(node):
     assert table.rows("n") == [(3,)]
 
 
+def test_connects_json_without_a_payload_is_bad(node):
+    table = Table(node)
+    table.commit(*({"key": "a", "value": json.dumps({"schema": {"type": "struct"}, "payload": payload})}
+                   for payload in ({"n": 1}, None)))
+    assert table.rows("n", "_kafka_error IS NOT NULL") == [(None, True)]
+
+
 def test_added_partitions_are_refused_or_warned_of(node):
     table = Table(node)
     table.commit(plain("a", 1))
