@@ -152,7 +152,7 @@ impl Tables {
         {
             let message =
                 "the new table has yet to take over which rows were erased; try again once it has begun";
-            return Err(Refusal::new(ErrorCode::InvalidRequest, message));
+            return Err(Refusal::new(ErrorCode::RequestTimedOut, message));
         }
         handle.state.lock().drop_requested = Some(id.to_owned());
         self.await_decision(handle, id, |entry| entry.is_dropping).await

@@ -225,7 +225,10 @@ impl Payload<'_> {
             Json::parse(text).map_err(|error| bad(self.part, format_args!("it is not JSON: {error}")))?;
         match object.without_envelope() {
             object @ Json::Object(_) => Ok(object.into()),
-            _ => Err(bad(self.part, "the payload of Connect's JSON is no object")),
+            _ => Err(bad(
+                self.part,
+                "the payload of Connect's JSON is no object; have Debezium use delete-to-tombstone",
+            )),
         }
     }
 
