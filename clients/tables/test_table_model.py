@@ -15,14 +15,14 @@ import time
 
 import pytest
 
-from harness.options import options
+from harness.options import options, sized
 from harness.registry import framed
 from product.test_table_tools import await_table, commands, recreate, with_store
 from tables import cases, rows
 from tables.tabling import APPEND, LACKS_NULL, READERS, UPSERT, Reader
 
 pytestmark = pytest.mark.chronik_only
-STEPS = 12
+STEPS = sized(6, 12)
 # A type is one of these, a list of one type, or a dict of fields.
 VALUES = {"int": cases.INTS, "long": [-1 << 63, -5, 0, 1 << 40], "float": [-2.5, 0.0, 1024.125],
           "double": [-1e300, 0.1, 19.99], "string": cases.TEXTS, "boolean": [True, False]}
