@@ -1,28 +1,34 @@
 """A database, Debezium, Chronik, DuckDB: after random changes of rows and columns, the table equals the database's.
 
-One connector writes Avro and another Connect's JSON, each to three partitions, and a broker is killed in each step.
-Where the events do not tell what a step has done, the table must warn, and be equal after the guide's remedy.
+The connectors have the settings of docs/use/debezium.md. One writes Avro and the other Connect's JSON, each to three
+partitions, and a broker is killed in each step. If the records do not tell of a step, the guide's remedy follows.
 """
+
+import re
 
 import pytest
 
 from faults.connect_worker import BROKER_PROPERTIES, SECONDS_MAX, put_connector, start_worker
 from harness import client, install, proc
-from harness.asserts import assert_same
 from harness.registry import Registry
 from mirror import sites
-from tables import tabling
+from product.test_table_tools import await_table, commands, recreate
 from tables.databases import MARKED_ROWS, MariaDb, Postgres
 from tables.tabling import UPSERT, Catalog, Reader, ReaderFailed
 from tiered import tiering
 
 pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.chronik_only]
-TABLE = UPSERT | {"chronik.table.unwrap": "debezium", "chronik.table.interval.ms": 1000}
+GUIDE = install.ROOT / "docs/use/debezium.md"
+TABLE = UPSERT | {"chronik.table.interval.ms": 1000}
 CHANGES = 100
-DETERMINED = ["truncate", "update_keys", "add_column", "drop_column", "widen_columns", "widen_key"]
-UNDETERMINED = ["rename_column", "add_default", "rename_key"]
-# These steps span partitions. If a commit of the table falls between their events, it warns.
-RACES = {"update_keys": {"unavailable values"}, "widen_key": {"key order", "unavailable values"}}
+REMEDIES = {"update_keys": None, "add_column": None, "drop_column": None, "widen_columns": None,
+            "rename_column": "take_snapshot", "add_default": "take_snapshot",
+            "truncate": "reload", "widen_key": "reload", "rename_key": "reload"}
+# How the columns are declared for JSON, in which other types are numbers or base64.
+DECLARED = {**dict.fromkeys(["smallint", "int", "integer", "bigint"], "long"), "boolean": "boolean",
+            **dict.fromkeys(["varchar(20)", "text", "json", "jsonb", "uuid"], "string"), "float4": "double",
+            "float8": "double", **dict.fromkeys(["numeric(10,2)", "numeric(14,2)"], "decimal(14, 2)"),
+            "timestamptz": "timestamptz", "int[]": "list<int>", "text[]": "list<string>"}
 
 
 class Pipeline:
@@ -32,20 +38,23 @@ class Pipeline:
         urls = [node.with_registry().registry for node in self.cluster.nodes.values()]
         self.catalog = Catalog.of(self.cluster.start().nodes[1])
         proc.eventually(lambda: Registry(urls[0]).ask("PUT", "/config", {"compatibility": "NONE"}))
+        self.run = commands(self.cluster)
         libs, avro = install.jars("debezium"), install.jars("avro-converter")
         self.worker = start_worker(servers, self.cluster, f"{install.java_classes('AvroConverter', avro)}:{avro}/*",
                                    {"plugin.path": libs.parent})
         self.connect("avro", {"": "AvroConverter", ".urls": ",".join(urls)})
-        self.connect("json", {"": "org.apache.kafka.connect.json.JsonConverter", ".replace.null.with.default": "false"})
+        self.connect("json", {"": "org.apache.kafka.connect.json.JsonConverter"})
+        self.declare()
 
     def connect(self, name, converter):
         schema = self.database.SCHEMA
         self.topics.append(sites.create_topic(self.cluster, f"{name}.{schema}.orders", 3, TABLE))
         for other in (f"{name}.{schema}.signals", f"{name}-history"):
             sites.create_topic(self.cluster, other, 1, {"retention.ms": -1})
-        put_connector(self.worker, name, self.database.connector(name, self.cluster.bootstrap) | {
+        settings = dict(re.findall(r"(?m)^([\w.]+)=(.*)", GUIDE.read_text()))
+        put_connector(self.worker, name, settings | self.database.connector(name, self.cluster.bootstrap) | {
             "database.hostname": "127.0.0.1", "database.port": self.database.port, "topic.prefix": name,
-            "skipped.operations": "none", "signal.data.collection": f"{schema}.signals",
+            "signal.data.collection": f"{schema}.signals",
             **{f"{part}.converter{key}": value for part in ("key", "value") for key, value in converter.items()}})
 
     def wait_current(self):
@@ -61,16 +70,25 @@ class Pipeline:
 
     def assert_equal(self):
         wanted, key = self.database.rows(), self.database.key
-        for topic in self.topics:
-            found = sorted(self.duckdb(self.catalog, "rows", topic, list(wanted[0])), key=lambda row: row[key])
+        for topic, names in zip(self.topics, (list(wanted[0]), list(self.declared()))):
+            found = sorted(self.duckdb(self.catalog, "rows", topic, names), key=lambda row: row[key])
             assert [row[key] for row in found] == [row[key] for row in wanted], topic
-            wrong = {name: f"{self.database.columns.get(name)} of {row[key]}: {own[name]!r:.60} is not {value!r:.60}"
-                     for own, row in zip(found, wanted) for name, value in row.items() if own[name] != value}
+            wrong = {name: f"{self.database.columns.get(name)} of {row[key]}: {value!r:.60} is not {row[name]!r:.60}"
+                     for own, row in zip(found, wanted) for name, value in own.items() if value != row[name]}
             assert not wrong, f"{topic}: {wrong}"
         return len(wanted)
 
-    def warnings(self):
-        return [set(self.catalog.warnings(topic)) for topic in self.topics]
+    def declared(self):
+        return {self.database.key: "long", "mark": "int"} | {
+            name: DECLARED[kind] for name, kind in self.database.columns.items() if kind in DECLARED}
+
+    def declare(self):
+        """Gives the table of JSON the database's columns, also in its earlier rows."""
+        self.recreate(self.topics[1], f"--columns '{', '.join(map(' '.join, self.declared().items()))}'")
+
+    def recreate(self, topic, options=""):
+        await_table(self.run, topic, state="active")
+        self.run(f"table drop {recreate(self.run, topic, options)} --yes")
 
     def take_snapshot(self):
         def has_only_new_rows(topic):
@@ -85,17 +103,10 @@ class Pipeline:
                                timeout=SECONDS_MAX, every=1)
         self.wait_current()
 
-    def refresh(self):
-        self.take_snapshot()
+    def reload(self):
         for topic in self.topics:
-            sites.command(self.cluster, "table", "rebuild", topic)
-
-    def load_anew(self):
-        for topic in self.topics:
-            sites.command(self.cluster, "table", "drop", topic, "--yes")
-            sites.command(self.cluster, "topic", "trim", topic, "--before", "end", "--execute")
-            tabling.alter(self.cluster.bootstrap, topic, TABLE)
-            self.catalog.wait_current(self.cluster.bootstrap, topic)
+            self.run(f"topic trim {topic} --before end --execute")
+            self.recreate(topic)
         self.take_snapshot()
 
 
@@ -108,8 +119,7 @@ def test_the_table_equals_the_databases(servers, rng, dialect):
     pipeline.wait_current()
     pipeline.wait_current()
     pipeline.assert_equal()
-    steps = DETERMINED + UNDETERMINED
-    for number, step in enumerate(rng.sample(steps, len(steps))):
+    for number, step in enumerate(rng.sample(list(REMEDIES), len(REMEDIES))):
         database.change_rows(CHANGES)
         getattr(database, step)()
         database.change_rows(CHANGES)
@@ -120,13 +130,12 @@ def test_the_table_equals_the_databases(servers, rng, dialect):
         pipeline.cluster.nodes[number % 3 + 1].restart()
         client.wait_in_sync(pipeline.cluster)
         pipeline.wait_current()
-        warnings = pipeline.warnings()
-        assert all(own if step in UNDETERMINED else own <= RACES.get(step, set()) for own in warnings), (step, warnings)
-        if any("key fields" in own for own in warnings):
-            pipeline.load_anew()
-        elif any(warnings):
-            pipeline.refresh()
-        print(f"{step}: warnings {warnings}, {pipeline.assert_equal()} equal rows", flush=True)
-        proc.eventually(lambda: assert_same([own for own in pipeline.warnings() if own], []))
+        if step in ("add_column", "add_default", "rename_column", "rename_key"):
+            pipeline.declare()
+            pipeline.wait_current()
+        if REMEDIES[step]:
+            getattr(pipeline, REMEDIES[step])()
+        print(f"{step}: {pipeline.assert_equal()} equal rows", flush=True)
         for topic in pipeline.topics:
-            sites.command(pipeline.cluster, "table", "verify", topic)
+            await_table(pipeline.run, topic, warnings=[], badRecords=0)
+            pipeline.run(f"table verify {topic}")

@@ -1,5 +1,5 @@
-//! The rows that a table has removed for good, although its topic may still have their records. A rebuild leaves those
-//! records out, and a verification does not miss them.
+//! The rows that a table has removed for good, although its topic may still have their records. The table that
+//! replaces it leaves those records out, and a verification does not miss them.
 //!
 //! An erasure is remembered by the offsets of its rows, never by their values.
 
@@ -19,7 +19,11 @@ const PROPERTY: &str = "chronik.removals";
 pub struct Removals {
     /// The newest timestamp of a row that retention has removed, in microseconds.
     pub expired_until: Option<i64>,
+    /// By partition, how far the table had read then. Empty if that is unknown.
+    pub expired_below: Vec<i64>,
     pub erasure: Option<Erasure>,
+    /// By partition, how far the tables had read that this one replaces. No removed record below gets a row.
+    pub inherited_below: Vec<i64>,
 }
 
 /// The last erasure.
@@ -41,15 +45,28 @@ pub struct Offsets(SortedMap<PartitionIndex, RoaringTreemap>);
 #[derive(Default)]
 pub struct Removed {
     pub erased: Offsets,
-    /// As in [`Removals`].
-    pub expired_until: Option<i64>,
+    pub removals: Removals,
 }
 
 impl Removed {
+    /// Whether an earlier table has removed a record's row. A late record that it has never read gets one.
+    pub fn is_inherited(&self, partition: PartitionIndex, offset: Offset, micros: Option<i64>) -> bool {
+        self.removals.inherited_below.get(partition.0 as usize).is_some_and(|end| offset.0 < *end)
+            && self.has(partition, offset, micros)
+    }
+
     /// `micros` is the record's timestamp.
     pub fn has(&self, partition: PartitionIndex, offset: Offset, micros: Option<i64>) -> bool {
-        self.erased.contains(partition, offset) || micros.is_some() && micros <= self.expired_until
+        let Removals { expired_until, expired_below, .. } = &self.removals;
+        let was_read = expired_below.is_empty() || Some(&offset.0) < expired_below.get(partition.0 as usize);
+        self.erased.contains(partition, offset) || was_read && micros.is_some() && micros <= *expired_until
     }
+}
+
+/// Raises each of `ends` to the offset of its partition in `others`.
+pub fn raise(ends: &mut Vec<i64>, others: Vec<i64>) {
+    ends.resize(ends.len().max(others.len()), 0);
+    ends.iter_mut().zip(others).for_each(|(end, other)| *end = other.max(*end));
 }
 
 impl Removals {
@@ -73,10 +90,10 @@ impl Offsets {
         self.0.get(&partition).is_some_and(|own| own.contains(offset.0.cast_unsigned()))
     }
 
-    /// Whether a partition has an offset in `range`.
-    pub fn intersects(&self, partition: PartitionIndex, range: std::ops::Range<i64>) -> bool {
-        let below = |own: &RoaringTreemap, end: i64| u64::try_from(end - 1).map_or(0, |last| own.rank(last));
-        self.0.get(&partition).is_some_and(|own| below(own, range.end) > below(own, range.start))
+    pub fn extend(&mut self, other: Offsets) {
+        for (partition, offsets) in other.0 {
+            *self.0.entry(partition).or_default() |= offsets;
+        }
     }
 
     /// Stores consecutive offsets as ranges.
@@ -111,6 +128,24 @@ impl Offsets {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_successor_leaves_out_only_what_was_removed() {
+        let removals = Removals {
+            expired_until: Some(50),
+            expired_below: vec![5],
+            inherited_below: vec![9],
+            erasure: None,
+        };
+        let mut removed = Removed { removals, ..Removed::default() };
+        removed.erased.insert(PartitionIndex(0), Offset(8));
+        let is_left_out =
+            |(offset, micros)| removed.is_inherited(PartitionIndex(0), Offset(offset), Some(micros));
+        assert_eq!(
+            [(4, 50), (4, 51), (5, 50), (8, 99), (9, 1)].map(is_left_out),
+            [true, false, false, true, false]
+        );
+    }
 
     #[test]
     fn offsets_are_read_back_or_refused() {

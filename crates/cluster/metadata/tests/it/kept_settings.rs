@@ -61,7 +61,7 @@ fn the_legacy_api_removes_what_it_leaves_out() {
         ("chronik.value.validation=id", "retention.ms=5"),
         ("confluent.value.schema.validation=true", ""),
         ("chronik.leader.rack=r", ""),
-        ("chronik.table=off chronik.table.unwrap=debezium chronik.grant.table=x", ""),
+        ("chronik.table=off chronik.table.value=string chronik.grant.table=x", ""),
         ("chronik.table.interval.ms=500 chronik.table.snapshot.retention.ms=5", "chronik.table=append"),
         ("chronik.schedule.max.delay.ms=5", "chronik.schedule.target=b"),
         ("chronik.schedule.target=b chronik.grant.schedule=x", "chronik.schedule.delete.on.disable=true"),
@@ -84,8 +84,7 @@ fn the_legacy_api_refuses_a_harmful_removal_and_names_the_command() {
     for (omitted, named) in [
         ("chronik.schedule.target=b", "retention.ms=5"),
         ("chronik.table=append", "retention.ms=5"),
-        ("chronik.table.exclude=password", "chronik.table=append"),
-        ("chronik.table.unwrap=debezium", "chronik.table=upsert"),
+        ("chronik.table.closed=true", "retention.ms=5"),
         ("chronik.table.bad.records=skip", "chronik.table=append"),
         ("chronik.table.maintenance=false", "chronik.table=append"),
         ("chronik.table.snapshot.retention.ms=86400000", "chronik.table=append"),
@@ -153,5 +152,19 @@ fn the_keys_of_an_upsert_table_never_move() {
         let topics = vec![MorePartitions { name: name(topic), count: 3, assignments: None }];
         let grow = CreatePartitions { principal: None, topics, validate_only: false, seed: Seed(1) };
         assert_eq!(cluster.ask(grow).remove(0).1.err().map(|error| error.code), refusal);
+    }
+}
+
+#[test]
+fn a_table_setting_that_is_gone_or_malformed_is_refused() {
+    for (settings, remedy) in [
+        ("chronik.table.exclude=password", "--closed"),
+        ("chronik.table.unwrap=debezium", "ExtractNewRecordState"),
+        ("chronik.table.columns=a:text", "a type"),
+        ("chronik.table=append chronik.table.closed=true", "set chronik.table.columns"),
+        ("chronik.table=upsert chronik.table.closed=true chronik.table.columns=a:int", "add _kafka_key"),
+    ] {
+        let refusal = format!("{:?}", alter(&mut cluster(), &owner_of(settings), settings));
+        assert!(refusal.contains(remedy), "{refusal}");
     }
 }
