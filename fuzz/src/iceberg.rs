@@ -11,6 +11,7 @@ use chronik_table::metadata::{Metadata, Properties, Update};
 use chronik_table::progress::Progress;
 use chronik_table::table::{Change, Table};
 use chronik_types::Millis;
+use chronik_types::permit::Permit;
 
 const AVRO_MAGIC: &[u8] = b"Obj\x01";
 const NOW: Millis = Millis(1_900_000_000_000);
@@ -33,8 +34,13 @@ fn metadata(metadata: &Metadata) {
     let _ = Progress::of(&metadata.properties).map(|progress| progress.properties());
     let expired = metadata.snapshots.first().map(|snapshot| snapshot.snapshot_id);
     let expired = expired.filter(|id| Some(*id) != metadata.current_snapshot_id);
-    let _ =
-        metadata.apply(&[Update::RemoveSnapshots(expired.into_iter().collect())], Some("file"), NOW).encode();
+    let _ = metadata
+        .apply(
+            &[Update::remove_snapshots(expired.into_iter().collect(), &Permit::for_own_log())],
+            Some("file"),
+            NOW,
+        )
+        .encode();
     for mode in [TableMode::Append, TableMode::Upsert] {
         if let Ok(table) = Table::new(metadata.clone(), mode) {
             let _ = table.prepare(Change::default(), NOW, 0);

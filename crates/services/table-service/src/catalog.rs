@@ -385,7 +385,8 @@ mod tests {
             created_ms,
             ..Entry::default()
         };
-        let (old, new) = (entry("1", 1).replaced(), entry("2", 2));
+        let old = entry("1", 1).replaced();
+        let new = entry("2", 2);
         assert!(old.source_id() == new.topic_id() && old.topic_id() != new.topic_id());
         let names = |entries: &[&Entry]| {
             let catalog = Catalog::default();

@@ -355,7 +355,7 @@ impl<'a> Committer<'a> {
         match progress.positions.len() {
             0 => {
                 progress.first_ends =
-                    ends.iter().map(|end| end.as_ref().map_or(i64::MAX, |end| end.0)).collect()
+                    ends.iter().map(|end| end.as_ref().map_or(i64::MAX, |end| end.0)).collect();
             }
             known if known < epochs.len() && has_rows && self.table.mode == TableMode::Upsert => {
                 progress.warn_of(Warning::PartitionsAdded);

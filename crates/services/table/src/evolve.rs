@@ -229,7 +229,7 @@ impl Binder<'_> {
         let is_same_kind = is_union == column.is_union || self.author == Author::Declaration;
         match (&mut column.ty, &shape.nodes[node], self.author) {
             (Type::Primitive(own), Node::Primitive(other), _) if !is_declared && promotes(*own, *other) => {
-                *own = *other
+                *own = *other;
             }
             (Type::Primitive(own), Node::Primitive(other), Author::Subject { is_json })
                 if fits(*other, *own, is_json) =>

@@ -238,10 +238,12 @@ impl Payload<'_> {
             Encoding::Schema(schema, plan) => {
                 schema.read_columns(plan, bytes, sink).map_err(|error| bad(part, error))
             }
-            _ if self.reader.source == Source::String && str::from_utf8(bytes).is_err() => {
+            Encoding::Plain(_) if self.reader.source == Source::String && str::from_utf8(bytes).is_err() => {
                 Err(bad(part, "it is not UTF-8"))
             }
-            _ => sink.value(0, Value::Bytes(bytes)).map_err(|_| bad(part, TooLarge::PROBLEM)),
+            Encoding::Plain(_) => {
+                sink.value(0, Value::Bytes(bytes)).map_err(|_| bad(part, TooLarge::PROBLEM))
+            }
         }
     }
 

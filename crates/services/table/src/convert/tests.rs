@@ -101,7 +101,7 @@ fn retyped(steps: &[(&str, &str)]) -> Topic {
 fn a_column_is_only_promoted_and_any_other_version_is_bad() {
     let [int, long, double, string] = [r#""int""#, r#""long""#, r#""double""#, r#""string""#];
     let list = |items: &str| format!(r#"{{"type":"array","items":{items}}}"#);
-    let cases: [(&[(&str, &str)], &str, &str); 9] = [
+    let cases: [(&[_], &str, &str); 9] = [
         (&[(int, "1"), (long, "5000000000"), (int, "2")], "x long", "1 5000000000 2"),
         (
             &[(&decimal(10, 2), "19.99"), (&decimal(12, 2), "0.12"), (int, "7")],
