@@ -99,12 +99,13 @@ pub fn plan(
     let removed = || table.data_files().filter(|entry| outdated.contains(&entry.file.path));
     if !outdated.is_empty() && permit(removed().map(|entry| entry.file.rows).sum()).is_some() {
         let mut removals = Removals::of(&table.metadata.properties)?;
-        removals.expired_until =
-            removed().map(|entry| entry.file.newest).fold(removals.expired_until, Ord::max);
-        raise(
-            &mut removals.expired_below,
-            Progress::of(&table.metadata.properties).ok_or(Error::Properties)?.next_offsets(),
-        );
+        let newest = removed().filter_map(|entry| entry.file.newest).max();
+        // The expiry of older rows says nothing about late rows that are newer than those.
+        if newest >= removals.expired_until {
+            removals.expired_until = newest;
+            let progress = Progress::of(&table.metadata.properties).ok_or(Error::Properties)?;
+            raise(&mut removals.expired_below, progress.next_offsets());
+        }
         return Ok(Plan { outdated, properties: removals.properties(), merges: Merges::new() });
     }
     if !policy.is_maintained {
