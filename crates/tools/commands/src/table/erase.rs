@@ -101,7 +101,7 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
         |(table, erased): (&Table, &Erased)| table.status.is_replaced() && erased.rows > results[0].rows;
     if tables[0].status.totals.bad_records > 0 && tables.iter().zip(&results).any(has_more) {
         note!(
-            "warning: only a replaced table remembers some of these rows; repeat this after each `chronik table recreate`"
+            "warning: only a replaced table remembers some rows; repeat this after each `chronik table recreate`"
         );
     }
     let id = &tables[0].status.id;
