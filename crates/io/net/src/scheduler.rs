@@ -180,7 +180,7 @@ fn run(worker: &Mutex<Worker>, group: Group) {
             None => return worker.lock().load.add(in_tasks, now),
             Some(Step::Task(task)) => drop(task.run()),
             Some(Step::Job(job)) if in_job.is_some() || IS_JOB_RUNNING.swap(true, Ordering::Acquire) => {
-                job.send_away()
+                job.send_away();
             }
             Some(Step::Job(job)) => {
                 (job.work)();
@@ -200,7 +200,9 @@ fn dissolve(worker: &Mutex<Worker>) -> Option<Handle> {
         job.send_away();
     }
     if !tasks.is_empty() {
-        tasks.into_iter().for_each(|task| submit(&runtime, Group::of(&runtime, task)));
+        for task in tasks {
+            submit(&runtime, Group::of(&runtime, task));
+        }
         wake_another_thread(&runtime);
     }
     Some(runtime)

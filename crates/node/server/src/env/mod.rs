@@ -290,7 +290,7 @@ impl Env for TokioEnv {
                 let background = Arc::clone(&self.background);
                 let span = self.span.clone();
                 scheduler::block_after_tasks(Box::new(move || span.in_scope(work)), move |work| {
-                    background.push(work)
+                    background.push(work);
                 });
             }
             Urgency::Control | Urgency::Handover => self.control.push(work),
