@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::process::Command;
 
+use chronik_tier::restore::Saved;
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -96,8 +97,11 @@ impl Site {
     fn await_saved_start(&self, start: i64) {
         let saved_start = || {
             let cluster = std::fs::read_dir(self.bucket.join(".chronik/saved")).ok()?.next()?.ok()?;
-            let newest = std::fs::read_dir(cluster.path()).ok()?.flatten().map(|file| file.path()).max()?;
-            let saved = chronik_tier::restore::Saved::decode("", &std::fs::read(newest).ok()?).ok()?;
+            // An object counts until its broker has deleted it, which follows the write of the next one.
+            let mut saved = Saved::default();
+            for object in std::fs::read_dir(cluster.path()).ok()?.flatten() {
+                saved.merge(Saved::decode("", &std::fs::read(object.path()).ok()?).ok()?);
+            }
             Some(saved.partitions.values().flat_map(|all| all.values()).map(|one| one.start).sum())
         };
         wait_until("the start is saved", || saved_start() == Some(start));
