@@ -79,8 +79,12 @@ impl Tiering {
         let own = format!("{}.", self.cluster.cluster_id);
         let mut all = Saved::default();
         let mut shared = SortedSet::new();
-        for (name, saved) in restore::load(&self.remote.bucket).await? {
+        let mut catalogs: Vec<_> = restore::load(&self.remote.bucket).await?.into_iter().collect();
+        catalogs.sort_by_key(|(_, saved)| saved.time);
+        for (name, saved) in catalogs {
             if name.starts_with(&own) {
+                // The last catalog that knows a topic has its starts. An earlier one may have those of a lost log.
+                all.partitions.retain(|id, _| !saved.topics.all.contains_key(id));
                 all.merge(saved);
             } else {
                 shared.extend(saved.topics.all.iter().filter(|(_, it)| it.is_tiered).map(|(id, _)| id.0));

@@ -93,15 +93,20 @@ impl Site {
         wait_until("the record is in the bucket", || self.uploaded(topic).contains(record));
     }
 
-    /// Waits until the start of the only tiered partition, as the bucket has it, is `start`.
+    /// Waits until the start of the only tiered partition, as saved under the latest catalog, is `start`.
     fn await_saved_start(&self, start: i64) {
-        let saved_start = || {
-            let cluster = std::fs::read_dir(self.bucket.join(".chronik/saved")).ok()?.next()?.ok()?;
-            // An object counts until its broker has deleted it, which follows the write of the next one.
+        // An object counts until its broker has deleted it, which follows the write of the next one.
+        let merged = |folder: PathBuf| {
             let mut saved = Saved::default();
-            for object in std::fs::read_dir(cluster.path()).ok()?.flatten() {
+            for object in std::fs::read_dir(folder).ok()?.flatten() {
                 saved.merge(Saved::decode("", &std::fs::read(object.path()).ok()?).ok()?);
             }
+            Some(saved)
+        };
+        let saved_start = || {
+            let folders = std::fs::read_dir(self.bucket.join(".chronik/saved")).ok()?.flatten();
+            let all: Vec<_> = folders.map(|folder| merged(folder.path())).collect::<Option<_>>()?;
+            let saved = all.into_iter().filter(|saved| saved.time > 0).max_by_key(|saved| saved.time)?;
             Some(saved.partitions.values().flat_map(|all| all.values()).map(|one| one.start).sum())
         };
         wait_until("the start is saved", || saved_start() == Some(start));
@@ -211,20 +216,33 @@ fn a_node_on_its_backup_leaves_the_later_segments_in_the_bucket() {
 
 #[test]
 fn the_saved_start_of_a_lost_log_deletes_no_later_record() {
-    let site = Site::new();
-    let node = site.start();
-    run(&node, "topic create tiered -p 1 -c remote.storage.enable=true -c remote.log.copy.disable=true");
-    let node = site.back_up(node);
-    node.run(&["produce", "tiered"], "a\nb\nc\n");
-    run(&node, "topic trim tiered --before end --execute");
-    site.await_saved_start(3);
-    site.restore(node);
+    for has_catalog_at_backup in [true, false] {
+        let site = Site::new();
+        let tier = |node: &Node| {
+            run(
+                node,
+                "topic alter tiered --set remote.storage.enable=true --set remote.log.copy.disable=true --yes",
+            );
+            site.await_saved_start(0);
+        };
+        let node = site.start();
+        run(&node, "topic create tiered -p 1");
+        if has_catalog_at_backup {
+            tier(&node);
+        }
+        let node = site.back_up(node);
+        tier(&node);
+        node.run(&["produce", "tiered"], "a\nb\nc\n");
+        run(&node, "topic trim tiered --before end --execute");
+        site.await_saved_start(3);
+        site.restore(node);
 
-    let node = site.start();
-    node.run(&["produce", "tiered"], "new\n");
-    site.await_saved_start(0);
-    node.stop();
-    assert_eq!(run(&site.recover(), "consume tiered"), "new\n");
+        let node = site.start();
+        node.run(&["produce", "tiered"], "new\n");
+        tier(&node);
+        node.stop();
+        assert_eq!(run(&site.recover(), "consume tiered"), "new\n");
+    }
 }
 
 #[test]
