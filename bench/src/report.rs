@@ -100,7 +100,11 @@ impl Report {
         let middle = |digits: usize, figure: Figure| Some(format!("{:.digits$}", median(all(figure)?)));
         let spread = |figure: Figure| Some(range(&all(figure)?));
         let has_rate = |_: &String| row.criterion() == Criterion::Rate;
-        let transactions = spread(|r| Some(r.records_per_s / TRANSACTION_RECORDS));
+        let transactions = if row.has_transactions() {
+            spread(|r| Some(r.records_per_s / TRANSACTION_RECORDS))
+        } else {
+            None
+        };
         let noisy = if runs.iter().any(|run| run.noisy) { "*" } else { "" };
         vec![
             ("row", Some(label.to_owned())),
@@ -109,7 +113,7 @@ impl Report {
             ("MB/s on disk", middle(0, |r| r.mb_per_s_on_disk)),
             ("disk B/B", middle(2, |r| r.disk_bytes_per_byte)),
             ("k rec/s", middle(0, |r| Some(r.records_per_s / 1e3)).filter(has_rate)),
-            ("txn/s (range)", transactions.filter(|_| row.has_transactions())),
+            ("txn/s (range)", transactions),
             ("mean us", middle(0, |r| r.latencies.mean)),
             ("p50 us", middle(0, |r| r.latencies.p50)),
             ("p99 us (range)", spread(|r| r.latencies.p99)),
