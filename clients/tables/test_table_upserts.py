@@ -63,6 +63,14 @@ def test_keys_are_compared_as_bytes_even_if_they_are_decoded(node):
     assert table.rows("n") == [(3,)]
 
 
+def test_an_id_that_two_contexts_give_to_different_schemas_is_not_guessed(node):
+    table, registry = Table(node), Registry(node.registry)
+    schemas = [json.dumps(cases.record("R", **{field: "long"})) for field in ("n", "age")]
+    [number] = {registry.register(f":.{client.unique('site')}:{table.name}-value", schema) for schema in schemas}
+    table.commit({"key": "a", "value": framed(number, long(7))})
+    assert table.rows("n", "contains(_kafka_error, 'different schemas')") == [(None, True)]
+
+
 def test_connects_json_without_a_payload_is_bad(node):
     table = Table(node)
     table.commit(*({"key": "a", "value": json.dumps({"schema": {"type": "struct"}, "payload": payload})}

@@ -47,13 +47,17 @@ impl RegistryState {
         let has_prefix = |version: &&Arc<Version>| {
             name::plain(&version.subject).strip_prefix(topic).is_some_and(|rest| rest.starts_with('-'))
         };
-        self.contexts().find_map(|context| {
-            let id = match identifier {
-                Identifier::Id(id) => id,
-                Identifier::Guid(guid) => self.id_of(context, guid)?,
-            };
-            self.with_id(context, id).iter().rfind(|version| subjects == Subjects::Any || has_prefix(version))
-        })
+        let counts = |version: &&Arc<Version>| subjects == Subjects::Any || has_prefix(version);
+        self.contexts().find_map(|context| self.identified(context, identifier).iter().rfind(counts))
+    }
+
+    /// Returns the versions in `context` that have this id or GUID.
+    pub fn identified(&self, context: &str, identifier: Identifier) -> &[Arc<Version>] {
+        let id = match identifier {
+            Identifier::Id(id) => Some(id),
+            Identifier::Guid(guid) => self.id_of(context, guid),
+        };
+        id.map_or(&[], |id| self.with_id(context, id))
     }
 
     /// Returns the subjects for a part of a topic's records: those that are associated with it, and `TOPIC-key` or

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use chronik_registry::framing::{Identifier, Part};
 use chronik_registry::model::name;
-use chronik_registry::validation::Subjects;
 use chronik_registry::{RegistryState, Version};
 use chronik_registry_service::Registry;
 use chronik_table::convert::{Lookup, Named};
@@ -27,21 +26,21 @@ impl TableSchemas {
         })
     }
 
-    /// Returns the schema version that a record's identifier names, if its subject belongs to the topic: `<topic>-key`,
-    /// `<topic>-value` or `<topic>-<record>`.
+    /// Returns the versions that have a record's identifier and are in one of the topic's own subjects: `<topic>-key`,
+    /// `<topic>-value` or `<topic>-<record>`. Each schema context has its own ids, so they may be different schemas.
     fn own<'a>(
         &self,
         state: &'a RegistryState,
         (topic, part): (&str, Part),
-        id: Identifier,
-    ) -> Option<&'a Arc<Version>> {
-        // Equal schemas share one id across subjects, so look at all versions with this id. Only the first schema
-        // context that has the id is searched.
-        let of_record = || {
-            let version = state.version_of_record(topic, part, id, Subjects::Any)?;
-            state.with_id(version.context(), version.id).iter().find(|it| self.is_of_record(state, topic, it))
+        identifier: Identifier,
+    ) -> Vec<&'a Arc<Version>> {
+        let (subjects, by_name) = (state.subjects_of(topic, part), part.subject(topic));
+        let is_own = |version: &&Arc<Version>| {
+            subjects.iter().any(|subject| **subject == *version.subject)
+                || name::plain(&version.subject) == by_name
+                || self.is_of_record(state, topic, version)
         };
-        state.version_of_record(topic, part, id, Subjects::OfTopic).or_else(of_record)
+        state.contexts().flat_map(|context| state.identified(context, identifier)).filter(is_own).collect()
     }
 
     /// Returns the latest version of one of the topic's own subjects, in any context. A soft-deleted one counts.
@@ -71,7 +70,17 @@ impl SchemaSource for TableSchemas {
                     return Lookup::Unknown;
                 };
                 let version = match named {
-                    Named::Id(identifier) => self.own(state, (&topic, part), identifier),
+                    Named::Id(identifier) => {
+                        let mut own = self.own(state, (&topic, part), identifier);
+                        if let Some([one, other]) = own.array_windows().find(|[a, b]| a.guid != b.guid) {
+                            let [one, other] = [&one.subject, &other.subject];
+                            return Lookup::Unusable(format!(
+                                "{one} and {other} have different schemas with this id; delete one of the two \
+                                 subjects permanently"
+                            ));
+                        }
+                        own.pop()
+                    }
                     Named::Own => self.any_own(state, &topic, part),
                 };
                 match (version, named) {
