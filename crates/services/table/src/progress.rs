@@ -6,7 +6,7 @@ use chronik_types::{LeaderEpoch, Offset, PartitionIndex, SortedMap};
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
-use crate::convert::{self, Converter};
+use crate::convert::Converter;
 use crate::metadata::Properties;
 use crate::stop::Stop;
 use crate::upsert::{self, Warning};
@@ -27,8 +27,6 @@ const LACKS_KEYS: &str = "chronik.lacks-keys";
 const STOP: &str = "chronik.stop";
 const UPSERTS: &str = "chronik.upserts";
 const REPLAYS: &str = "chronik.replays";
-/// How many warnings are kept, and the length of each.
-const WARNINGS_MAX: usize = 20;
 const WARNING_CHARS_MAX: usize = 500;
 /// How many of the last gaps are described.
 const GAPS_MAX: usize = 20;
@@ -191,19 +189,14 @@ impl Progress {
 
     /// Adds a warning, unless there is one about `subject`. `text` must not quote a record's value, because an erasure
     /// would not remove it from here.
-    pub fn warn(&mut self, subject: &str, text: &str) {
-        if self.warnings.len() < WARNINGS_MAX {
-            let [subject, text] = [subject, text].map(|long| format!("{long:.WARNING_CHARS_MAX$}"));
-            self.warnings.entry(subject).or_insert(text);
-        }
+    fn warn(&mut self, subject: &'static str, text: &str) {
+        self.warnings.entry(subject.to_owned()).or_insert_with(|| format!("{text:.WARNING_CHARS_MAX$}"));
     }
 
     /// Adds the warnings about the rows that `converter` has made.
     pub fn warn_of_rows(&mut self, converter: &Converter) {
         for (subject, text) in converter.warnings() {
-            if self.warnings.len() < convert::WARNINGS_MAX {
-                self.warn(subject, text);
-            }
+            self.warn(subject, text);
         }
     }
 

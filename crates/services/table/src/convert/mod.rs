@@ -30,8 +30,6 @@ const ERROR_CHARS_MAX: usize = 1000;
 /// The column of a value that is no struct.
 pub(crate) const WHOLE: &str = "value";
 
-/// The most warnings about columns. The limit leaves room for the table's other warnings.
-pub(crate) const WARNINGS_MAX: usize = 10;
 /// The error text for every bad record in a closed table. The decoder's own error is not stored, because it may quote
 /// fields that are not declared.
 const UNQUOTED: &str = "the record is bad, and a closed table keeps nothing of it";
@@ -108,8 +106,8 @@ struct Layout {
     own: Vec<Slot>,
     keeps_key: bool,
     keeps_headers: bool,
-    /// The texts of the warnings, by what each is about.
-    warnings: SortedMap<String, String>,
+    /// The first warning of each kind. The kinds are fixed, so records cannot crowd one out with many of another.
+    warnings: SortedMap<&'static str, String>,
 }
 
 /// The parts of a row that are decoded, but not yet written to its columns.
@@ -185,10 +183,10 @@ impl Converter {
     }
 
     /// Returns the subjects and texts of the warnings about the rows so far.
-    pub(crate) fn warnings(&self) -> impl Iterator<Item = (&str, &str)> {
+    pub(crate) fn warnings(&self) -> impl Iterator<Item = (&'static str, &str)> {
         let strays = "some records name a schema of another subject, and are bad records; if they belong here, register \
                       it under a subject of this topic, and run `chronik table recreate`";
-        let of_columns = self.layout.warnings.iter().map(|(subject, text)| (&**subject, &**text));
+        let of_columns = self.layout.warnings.iter().map(|(subject, text)| (*subject, &**text));
         of_columns
             .chain((self.keys.has_strays || self.values.has_strays).then_some(("other subjects", strays)))
     }
@@ -313,12 +311,6 @@ impl Layout {
         }
     }
 
-    fn warn(&mut self, subject: String, text: String) {
-        if self.warnings.len() < WARNINGS_MAX {
-            self.warnings.entry(subject).or_insert(text);
-        }
-    }
-
     /// Adds the columns of a reader's schema to the table, unless that was done before. Each field gets a column, or,
     /// if `whole` names a column, the whole payload goes into that one.
     fn bind(&mut self, reader: &mut Reader, whole: Option<&str>, names: Names) -> Result<(), Halt> {
@@ -332,7 +324,7 @@ impl Layout {
             "records whose schema the table cannot follow are bad records, since {why}; go back to the earlier schema, \
              or choose the types of a new table with `chronik table recreate --columns ...`"
         );
-        self.warn(format!("schema: {why}"), text);
+        self.warnings.entry("schema").or_insert(text);
         Err(Halt::Bad(format!("the table cannot follow the record's schema: {why}")))
     }
 
@@ -412,7 +404,7 @@ impl Layout {
         if let Some(why) = omitted {
             let text =
                 format!("some rows lack a part of their record, because {why}; find them by _kafka_error");
-            self.warn(why.to_owned(), text);
+            self.warnings.entry(why).or_insert(text);
             row.errors.push(why.to_owned());
         }
         rows.add_rows(1, self.evolver.width);
@@ -440,10 +432,10 @@ impl Layout {
         for (name, why) in misfits {
             row.errors.push(format!("{name} {why}{}", if is_closed { "" } else { ": see _kafka_extra" }));
             let text = format!(
-                "the column {name} is null where its value {why}; find those rows by _kafka_error, or choose another \
-                 type with `chronik table recreate --columns ...`"
+                "some values do not fit their columns, which are then null: for example, {name} {why}; find those \
+                 rows by _kafka_error, or choose other types with `chronik table recreate --columns ...`"
             );
-            self.warn(format!("column {name}"), text);
+            self.warnings.entry("values").or_insert(text);
         }
         if !extra.is_empty() && !is_closed {
             let text = Json::from(extra).to_string();

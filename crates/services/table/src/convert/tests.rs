@@ -134,7 +134,7 @@ fn a_stray_record_changes_no_column() {
     let strays = [&b"\0\0\0\0\x63\x02"[..], b"text", br#"{"x":0.5,"y":1}"#, br#"{"x":3}"#];
     assert_eq!(strays.map(|value| topic.add_bytes(value).is_bad), [true, true, false, false]);
     assert_eq!([topic.columns(), topic.column("x")], ["x int", "9 null 3"]);
-    assert_eq!(topic.warnings(), ["column x", "other subjects"]);
+    assert_eq!(topic.warnings(), ["values", "other subjects"]);
 }
 
 #[test]
@@ -191,9 +191,7 @@ fn an_odd_value_costs_only_its_field() {
         let fields = format!(r#"{{"name":"at","type":{ty}}},{{"name":"id","type":"int"}}"#);
         let mut topic = Topic::of(Format::Avro, &[(&fields, &format!(r#"{{"at":{odd},"id":1}}"#))]);
         assert_eq!([topic.column("at"), topic.column("id")], ["null", "1"]);
-        assert!(
-            topic.column(columns::ERROR).contains("years 1 to 9999") && topic.warnings() == ["column at"]
-        );
+        assert!(topic.column(columns::ERROR).contains("years 1 to 9999") && topic.warnings() == ["values"]);
         assert!(
             topic.column(columns::EXTRA).contains(odd.trim_matches('"'))
                 && topic.column(columns::VALUE) != "null"
@@ -216,6 +214,27 @@ fn what_a_message_has_beyond_its_columns_leaves_a_trace() {
         topic.column(columns::ERROR),
         r#"null "the message has fields that its schema does not declare""#
     );
+}
+
+#[test]
+fn many_values_that_do_not_fit_hide_no_other_warning() {
+    let each =
+        |text: &str| (0..30).map(|at| text.replace('N', &at.to_string())).collect::<Vec<_>>().join(",");
+    let mut topic = Topic::plain(&each("cN int"), &[&format!("{{{}}}", each(r#""cN":"x""#))]);
+    topic.add_bytes(b"\0\0\0\0\x63\x02");
+    let mut progress = Progress::default();
+    progress.warn_of_rows(&topic.converter);
+    assert_eq!(progress.warnings.keys().collect::<Vec<_>>(), ["other subjects", "values"]);
+}
+
+#[test]
+fn a_string_within_json_is_not_changed_to_make_it_utf8() {
+    let schema = r#"syntax = "proto2"; message M { optional string name = 1; optional M next = 2; }"#;
+    let mut topic = Topic::new(&[], Format::Protobuf, &[schema]);
+    let mut value = topic.encode(0, r#"{"next":{"name":"a"}}"#);
+    assert!(!topic.add_bytes(&value).is_bad);
+    *value.last_mut().unwrap() = 0xff;
+    assert!(topic.add_bytes(&value).is_bad);
 }
 
 #[test]

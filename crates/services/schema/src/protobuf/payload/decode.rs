@@ -16,12 +16,16 @@ const VALUE_BYTES: usize = 128;
 pub(super) type Found<'a> = (usize, Raw<'a>);
 
 pub(super) fn decode(codec: &Codec, id: MessageId, payload: &[u8]) -> Result<Json, Fault> {
-    merged(codec, id, &[(0, Raw::Bytes(payload))])
+    Decoder { codec, bytes_left: RESULT_BYTES_MAX, is_exact: false }.message(
+        id,
+        &[(0, Raw::Bytes(payload))],
+        1,
+    )
 }
 
-/// Converts a message that may come in several parts.
+/// Converts a message that may come in several parts. Unlike [`decode`], it fails on a string that is not UTF-8.
 pub(super) fn merged(codec: &Codec, id: MessageId, parts: &[Found<'_>]) -> Result<Json, Fault> {
-    Decoder { codec, bytes_left: RESULT_BYTES_MAX }.message(id, parts, 1)
+    Decoder { codec, bytes_left: RESULT_BYTES_MAX, is_exact: true }.message(id, parts, 1)
 }
 
 struct Decoder<'a> {
@@ -29,6 +33,8 @@ struct Decoder<'a> {
     /// The remaining memory for the result. It needs a limit because names come from the schema, so two bytes of
     /// payload may print a very long one.
     bytes_left: usize,
+    /// Whether a string that is not UTF-8, which proto2 allows, is an error. Otherwise its bad bytes become U+FFFD.
+    is_exact: bool,
 }
 
 /// Returns the known fields of a message that may come in several parts, sorted by position.
@@ -140,6 +146,11 @@ impl Decoder<'_> {
     fn single(&mut self, kind: Kind, values: &[Found<'_>], depth: usize) -> Result<Json, Fault> {
         self.spend("")?;
         match kind {
+            Kind::Scalar(Scalar::String)
+                if self.is_exact && str::from_utf8(last(values).bytes()).is_err() =>
+            {
+                Err("a string is not UTF-8".into())
+            }
             Kind::Scalar(scalar) => Ok(scalar::to_json(scalar, last(values))),
             Kind::Enum(index) => {
                 let value = self.codec.enums[index].to_json(last(values));
