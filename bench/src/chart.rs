@@ -14,7 +14,7 @@ use super::report::{Report, median};
 use super::rows::{ROWS, Row, Work};
 
 const SIZE: (u32, u32) = (820, 420);
-const COLOURS: [RGBColor; 7] = [
+pub const COLOURS: [RGBColor; 7] = [
     RGBColor(0, 114, 178),
     RGBColor(86, 180, 233),
     RGBColor(213, 94, 0),

@@ -25,6 +25,7 @@ mod proc;
 mod program;
 mod quiet;
 mod raw;
+mod readme;
 mod replica_floor;
 mod report;
 mod rows;
@@ -56,9 +57,11 @@ struct Arguments {
     part: Option<Part>,
 }
 
-/// What the benchmark starts as a process of its own.
 #[derive(Subcommand)]
 enum Part {
+    /// Measure the figures of the README on the shipped binary, and draw its chart
+    Readme,
+    /// Run the floor broker, which the benchmark starts as a process of its own
     #[command(hide = true)]
     Floor(floor::Options),
 }
@@ -150,14 +153,16 @@ const NO_DELAYS: &str = "log.initial.task.delay.ms=0\nlog.segment.delete.delay.m
 
 fn main() -> Result<()> {
     let arguments = Arguments::parse();
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().context("the workspace's folder")?;
     match arguments.part {
+        Some(Part::Readme) => readme::run(root),
         Some(Part::Floor(options)) => floor::run(options),
-        None => run(&arguments.options),
+        None => measure(root, &arguments.options).map(drop),
     }
 }
 
-fn run(options: &Options) -> Result<()> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().context("the workspace's folder")?;
+/// Runs the chosen rows, prints their report, and returns it.
+fn measure(root: &Path, options: &Options) -> Result<Report> {
     let peers = options.peers();
     let tools = prepare::tools(root, options.against.as_deref())?;
     let home = options
@@ -193,7 +198,7 @@ fn run(options: &Options) -> Result<()> {
         report.failures.len(),
         home.display()
     );
-    Ok(())
+    Ok(report)
 }
 
 /// Starts the peer, and measures it while it is idle. If [`FILL`] is named, runs it and times a restart after `kill

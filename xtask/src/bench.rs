@@ -2,12 +2,13 @@
 //!
 //! `cargo xtask bench volumes` runs `clients/volumes/bench` instead, which shares its volumes with the suites.
 //! `cargo xtask bench distance` likewise runs `clients/distance/bench`. `cargo xtask bench suites` runs the client
-//! suites that measure, and the soak.
+//! suites that measure, and the soak. `cargo xtask bench readme` first builds the binary that is shipped.
 
 use std::os::unix::process::CommandExt;
 
 use anyhow::{Context, Result};
 
+use crate::image::build;
 use crate::repo::Repo;
 use crate::step::{Step, run_all};
 
@@ -41,6 +42,10 @@ pub fn run(options: &Options) -> Result<()> {
         }
     };
     let here = std::env::current_dir()?;
-    let error = Step::new("bench", "").program(&program).command(&here).args(arguments).exec();
+    let mut command = Step::new("bench", "").program(&program).command(&here);
+    if arguments == ["readme"] {
+        command.env("CHRONIK_BIN", build::build(&repo)?);
+    }
+    let error = command.args(arguments).exec();
     Err(error).with_context(|| format!("run {}", program.display()))
 }

@@ -105,7 +105,7 @@ pub fn target() -> String {
 }
 
 /// Builds the binary, and returns its path.
-fn build(repo: &Repo) -> Result<PathBuf> {
+pub fn build(repo: &Repo) -> Result<PathBuf> {
     let target = target();
     let step = if IS_LINUX {
         // Turn stripping off: when Zig is asked to remove the debug information, it removes the symbols too.
