@@ -26,6 +26,8 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 PROGRAMS = ROOT / "clients/programs"
 CACHE = pathlib.Path(os.environ.get("CHRONIK_CLIENTS_CACHE", pathlib.Path.home() / ".cache/chronik-clients"))
 KAFKA_VERSION = "4.4.0"
+# The commit of the last release before this tree's version.
+PREVIOUS_RELEASE = "8886ddf57fba671c14d9b6d40a7d21a37fd59ec9"
 PLAYWRIGHT = "playwright==1.66.1"
 SEAWEEDFS, AZURITE = "seaweedfs=4.18", "azurite@3.37.0"
 SERIALIZER_PACKAGES = ["attrs==26.1.0", "authlib==1.10.0", "cachetools==8.0.5", "certifi", "fastavro==1.14.0",
@@ -139,6 +141,21 @@ def chronik_binary(is_release=True):
     subprocess.run(["cargo", "build", "--package", "chronik", *release], cwd=ROOT, check=True)
     target = pathlib.Path(_cargo_metadata(ROOT, "--no-deps")["target_directory"])
     return target / ("release" if release else "debug") / "chronik"
+
+
+@functools.cache
+def previous_release():
+    """Returns a development build of the commit PREVIOUS_RELEASE, which the clone must have."""
+    def build(folder):
+        source, archive = folder / "source", folder / "source.tar"
+        _run(["git", "archive", "--output", archive, PREVIOUS_RELEASE], cwd=ROOT)
+        shutil.unpack_archive(archive, source)
+        _run(["cargo", "build", "--locked", "--package", "chronik", "--target-dir", "target"], cwd=source)
+        (source / "target/debug/chronik").rename(folder / "chronik")
+        archive.unlink()
+        shutil.rmtree(source)
+
+    return once("previous-release", [PREVIOUS_RELEASE], build) / "chronik"
 
 
 @functools.cache

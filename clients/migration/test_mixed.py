@@ -2,7 +2,6 @@
 
 import itertools
 import json
-import os
 import re
 
 import pytest
@@ -101,10 +100,8 @@ def test_each_kind_leads(servers, kinds, must_lead):
 
 @pytest.mark.long
 def test_each_kind_replicates_from_the_others(servers):
-    """Only two Chronik nodes stream to each other. With CHRONIK_BASELINE, node 3 runs that earlier build."""
-    cluster = servers.cluster(REPLICATED, kinds={1: "chronik", 2: "kafka", 3: "chronik"})
-    cluster.nodes[3].binary = os.environ.get("CHRONIK_BASELINE")
-    cluster.start()
+    """Only two Chronik nodes stream to each other."""
+    cluster = servers.cluster(REPLICATED, kinds={1: "chronik", 2: "kafka", 3: "chronik"}).start()
     topic = client.create_topic(cluster.bootstrap, "copied", assignment=[[1, 2, 3], [2, 3, 1], [3, 1, 2]])
     writer = load.Writer(servers, cluster.bootstrap, load.partitions(topic, 3), rate=1000)
     for fault in leader_changes.elect, leader_changes.move, leader_changes.elect:
