@@ -42,12 +42,14 @@ pub struct Arguments {
     connect: Connect,
 }
 
+/// End offsets by topic and partition. Partitions whose leader has not answered are missing.
+type Ends = SortedMap<(String, i32), i64>;
+
 /// The cluster's topics, end offsets and sizes at one moment.
 struct Sample {
     at: Duration,
     topics: Vec<Topic>,
-    /// The sum of each topic's end offsets.
-    ends: SortedMap<String, i64>,
+    ends: Ends,
     bytes: SortedMap<String, u64>,
     /// Each group's position and lag, by topic.
     groups: SortedMap<String, Totals>,
@@ -107,10 +109,7 @@ fn sample(client: &mut Client) -> Result<Sample> {
     topics.retain(|topic| !topic.is_internal);
     let partitions = |topic: &Topic| topic.partitions.iter().map(|partition| partition.index).collect();
     let wanted = topics.iter().map(|topic| (topic.name.clone(), partitions(topic))).collect();
-    let mut ends = SortedMap::new();
-    for ((topic, _), end) in client.end_offsets(&wanted)? {
-        *ends.entry(topic).or_insert(0) += end;
-    }
+    let ends = client.end_offsets(&wanted)?;
     let bytes = sizes(client, &topics);
     let at = platform::elapsed();
     let deadline = client.deadline();
@@ -136,10 +135,9 @@ fn rows<'a>(oldest: &Sample, before: &Sample, now: &'a Sample) -> Vec<Row<'a>> {
             *lag = (*lag).max(total.known_lag());
         }
     }
-    // A new topic counts from zero. A topic that retention has shrunk gets a byte rate of zero, not a negative one.
+    // A topic that retention has shrunk gets a byte rate of zero, not a negative one.
     let row = |topic: &'a Topic| {
-        let end = now.ends.get(&topic.name).copied().unwrap_or(0);
-        let records = end - before.ends.get(&topic.name).copied().unwrap_or(0);
+        let records = written(&topic.name, &before.ends, &now.ends);
         let bytes = now.bytes.get(&topic.name).copied();
         let more = bytes.unwrap_or(0).saturating_sub(before.bytes.get(&topic.name).copied().unwrap_or(0));
         let (read, lag) = read.get(topic.name.as_str()).copied().unwrap_or_default();
@@ -147,7 +145,7 @@ fn rows<'a>(oldest: &Sample, before: &Sample, now: &'a Sample) -> Vec<Row<'a>> {
             topic,
             reads_per_second: read / since(oldest),
             lag,
-            records_per_second: records.max(0) as f64 / seconds,
+            records_per_second: records as f64 / seconds,
             bytes_per_second: more as f64 / seconds,
             bytes,
         }
@@ -155,6 +153,13 @@ fn rows<'a>(oldest: &Sample, before: &Sample, now: &'a Sample) -> Vec<Row<'a>> {
     let mut rows: Vec<Row<'_>> = now.topics.iter().map(row).collect();
     rows.sort_by(|a, b| b.records_per_second.total_cmp(&a.records_per_second).then(b.bytes.cmp(&a.bytes)));
     rows
+}
+
+/// Returns the number of records written to a topic between two samples. Only partitions that are in both count, or a
+/// leader that answers again would add its whole log.
+fn written(topic: &str, before: &Ends, now: &Ends) -> i64 {
+    let partitions = now.range((topic.to_owned(), 0)..=(topic.to_owned(), i32::MAX));
+    partitions.filter_map(|(partition, end)| Some((end - before.get(partition)?).max(0))).sum()
 }
 
 fn screen(now: &Sample, rows: &[Row<'_>]) -> String {
@@ -199,4 +204,18 @@ fn window() -> (usize, usize) {
     let size = if platform::current().has_terminal() { tcgetwinsize(std::io::stdout()).ok() } else { None };
     let size = size.filter(|size| size.ws_row > 0 && size.ws_col > 0);
     size.map_or((LINES, COLUMNS), |size| (size.ws_row.into(), size.ws_col.into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_leader_that_answers_again_adds_no_records() {
+        let ends = |all: &[(&str, i32, i64)]| -> Ends {
+            all.iter().map(|&(topic, index, end)| ((topic.to_owned(), index), end)).collect()
+        };
+        let before = ends(&[("a", 0, 10), ("b", 0, 0)]);
+        assert_eq!(written("a", &before, &ends(&[("a", 0, 13), ("a", 1, 9000), ("b", 0, 5)])), 3);
+    }
 }

@@ -14,10 +14,10 @@ impl FromStr for PartitionName {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let parts = text.rsplit_once('-').filter(|(topic, _)| !topic.is_empty());
-        let parts = parts.and_then(|(topic, index)| Some((topic, index.parse::<u16>().ok()?)));
+        let parts = parts.and_then(|(topic, index)| Some((topic, index.parse::<i32>().ok()?)));
         let (topic, index) = parts
             .ok_or_else(|| format!("{text:?} is not a partition; write TOPIC-PARTITION, such as orders-0"))?;
-        Ok(PartitionName { topic: topic.to_owned(), index: i32::from(index) })
+        Ok(PartitionName { topic: topic.to_owned(), index })
     }
 }
 
