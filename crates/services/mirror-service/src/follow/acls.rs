@@ -113,7 +113,8 @@ async fn copy(mirror: &Mirror) -> Result<(), Error> {
     let mut created = created.chunks(CHANGED_MAX).map(<[_]>::to_vec);
     let mut removed = removed.chunks(CHANGED_MAX).map(<[_]>::to_vec);
     loop {
-        let action = match (created.next(), removed.next()) {
+        // Remove nothing before the last creation, so that a DENY stays until the one that replaces it exists.
+        let action = match (created.next(), if created.len() == 0 { removed.next() } else { None }) {
             (None, None) => return members.and(groups).and(ids),
             (created, removed) => CopyMirrorAcls {
                 mirror: mirror.name.to_string(),
