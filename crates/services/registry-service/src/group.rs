@@ -11,6 +11,7 @@ use chronik_registry::{Code, Error};
 use chronik_schema::Json;
 use chronik_types::ErrorCode;
 use chronik_wire::messages::DescribeGroupsRequest;
+use chronik_wire::messages::describe_groups_response::DescribedGroup;
 
 use super::{Registry, TIMEOUT};
 
@@ -36,16 +37,7 @@ impl Registry {
         let request = DescribeGroupsRequest { groups: vec![group], ..Default::default() };
         let response = channel.ask(TIMEOUT, move |_| request).await.map_err(|error| unknown(&error))?;
         let described = response.groups.first().ok_or_else(|| unknown(&ErrorCode::UnknownServerError))?;
-        match described.error_code {
-            ErrorCode::GroupIdNotFound => Ok(None),
-            ErrorCode::None if described.members.is_empty() || &*described.protocol_type != "sr" => Ok(None),
-            ErrorCode::None => {
-                let leader =
-                    described.members.iter().find_map(|member| leader_url(&member.member_assignment));
-                leader.map(Some).ok_or_else(|| unknown(&"it has members, but they have not elected a leader"))
-            }
-            code => Err(unknown(&code)),
-        }
+        leader_of(described).map_err(|why| unknown(&why))
     }
 
     /// Refuses a leader that is not in `chronik.registry.forward.urls`.
@@ -64,6 +56,19 @@ impl Registry {
     }
 }
 
+/// Returns the base URL of the registry that leads a group, `None` if no registry is in it, or why that is unknown.
+fn leader_of(described: &DescribedGroup) -> Result<Option<String>, String> {
+    match described.error_code {
+        ErrorCode::GroupIdNotFound => Ok(None),
+        ErrorCode::None if described.members.is_empty() || &*described.protocol_type != "sr" => Ok(None),
+        ErrorCode::None => {
+            let leader = described.members.iter().find_map(|member| leader_url(&member.member_assignment));
+            leader.map(Some).ok_or_else(|| "it has members, but they have not elected a leader".to_owned())
+        }
+        code => Err(code.to_string()),
+    }
+}
+
 fn leader_url(assignment: &[u8]) -> Option<String> {
     let assignment = Json::parse(str::from_utf8(assignment).ok()?).ok()?;
     let leader = assignment.get("master_identity")?;
@@ -73,4 +78,69 @@ fn leader_url(assignment: &[u8]) -> Option<String> {
     let host = host.trim_matches(['[', ']']);
     let is_host = host.chars().all(|char| char.is_ascii_alphanumeric() || ".-_:".contains(char));
     (is_host && host.len() <= 255).then(|| RegistryConfig::base_url(scheme, host, port))
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_wire::messages::describe_groups_response::DescribedGroupMember;
+
+    use super::*;
+
+    const ELECTED: &str = r#"{"master_identity":{"host":"sr","port":8081}}"#;
+
+    fn group(error_code: ErrorCode, protocol_type: &str, assignments: &[&'static str]) -> DescribedGroup {
+        let member = |assignment: &&'static str| DescribedGroupMember {
+            member_assignment: assignment.as_bytes().into(),
+            ..Default::default()
+        };
+        let members = assignments.iter().map(member).collect();
+        DescribedGroup { error_code, protocol_type: protocol_type.into(), members, ..Default::default() }
+    }
+
+    #[test]
+    fn brokers_write_only_if_the_group_is_known_to_have_no_registry() {
+        for (described, expected) in [
+            (group(ErrorCode::GroupIdNotFound, "", &[]), Ok(None)),
+            (group(ErrorCode::None, "sr", &[]), Ok(None)),
+            (group(ErrorCode::None, "consumer", &[ELECTED]), Ok(None)),
+            (group(ErrorCode::None, "sr", &["", ELECTED]), Ok(Some("http://sr:8081".to_owned()))),
+            (group(ErrorCode::None, "sr", &[""]), Err(())),
+            (group(ErrorCode::CoordinatorLoadInProgress, "", &[]), Err(())),
+        ] {
+            assert_eq!(leader_of(&described).map_err(drop), expected, "{described:?}");
+        }
+    }
+
+    fn url_of(identity: &str) -> Option<String> {
+        leader_url(format!(r#"{{"master_identity":{identity}}}"#).as_bytes())
+    }
+
+    #[test]
+    fn the_address_of_a_leader_is_normalized() {
+        for (identity, expected) in [
+            (r#"{"host":"SR-1.example","port":443,"scheme":"https"}"#, "https://sr-1.example:443"),
+            (r#"{"host":"sr","port":65535,"scheme":"file"}"#, "http://sr:65535"),
+            (r#"{"host":"[::1]","port":8081}"#, "http://[::1]:8081"),
+            (r#"{"host":"0:0:0:0:0:0:0:1","port":8081}"#, "http://[::1]:8081"),
+        ] {
+            assert_eq!(url_of(identity).as_deref(), Some(expected));
+        }
+    }
+
+    #[test]
+    fn an_assignment_with_anything_but_a_host_and_a_port_names_no_leader() {
+        for identity in [
+            "null",
+            r#"{"host":"sr"}"#,
+            r#"{"host":"sr","port":65536}"#,
+            r#"{"host":"sr","port":-1}"#,
+            r#"{"host":"sr@evil","port":8081}"#,
+            r#"{"host":"sr/path","port":8081}"#,
+            r#"{"host":"sr\r\nX: y","port":8081}"#,
+        ] {
+            assert_eq!(url_of(identity), None, "{identity}");
+        }
+        let with_length = |length| url_of(&format!(r#"{{"host":"{}","port":1}}"#, "a".repeat(length)));
+        assert_eq!([255, 256].map(|length| with_length(length).is_some()), [true, false]);
+    }
 }

@@ -60,3 +60,22 @@ fn level_in(response: &Response) -> Result<Level, Error> {
         Code::Forwarding.with(format!("Its answer has the status {}, and no level.", response.status))
     })?)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_answer_without_a_known_level_is_not_taken_for_the_default() {
+        for (status, body, expected) in [
+            (200, r#"{"compatibilityLevel":"FULL_TRANSITIVE"}"#, Ok(Level::FullTransitive)),
+            (200, r#"{"compatibilityLevel":"NONE"}"#, Ok(Level::None)),
+            (200, r#"{"compatibilityLevel":"SIDEWAYS"}"#, Err(Code::InvalidLevel)),
+            (401, r#"{"error_code":401}"#, Err(Code::Forwarding)),
+            (502, "<html>", Err(Code::Forwarding)),
+        ] {
+            let level = level_in(&Response { status, body: body.to_owned() });
+            assert_eq!(level.map_err(|error| error.code), expected, "{body}");
+        }
+    }
+}

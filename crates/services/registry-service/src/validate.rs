@@ -327,3 +327,18 @@ impl Compute for OwnWork<'_> {
         Box::pin(async move { heavy::run(self.env, &Owner::node(self.user), Duration::MAX, work).await })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_broker_without_a_registry_refuses_only_topics_that_reject_invalid_records() {
+        let value = Some(SchemaCheck { decodes: false, subjects: SubjectStrategy::TopicName });
+        for (rejects, is_refused) in [(None, false), (Some(false), false), (Some(true), true)] {
+            let validation = rejects.map(|rejects| Validation { key: None, value, rejects });
+            let topic = TopicConfig { validation, ..TopicConfig::default() };
+            assert_eq!(NoRegistry.applies_to(&topic), is_refused, "{rejects:?}");
+        }
+    }
+}

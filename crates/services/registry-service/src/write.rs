@@ -33,6 +33,16 @@ enum Failure {
     InDoubt(Error),
 }
 
+impl Failure {
+    /// Returns the error as `Ok` if a request with this HTTP method may be sent again, and as `Err` if it is final.
+    fn into_retriable(self, method: &str) -> Result<Error, Error> {
+        match self {
+            Failure::InDoubt(error) if method == "DELETE" => Err(error),
+            Failure::Refused(error) | Failure::InDoubt(error) => Ok(error),
+        }
+    }
+}
+
 /// The leader's answer, and the offset up to which a node must have read to reflect it.
 type Decided = (RegistryAnswer, Offset);
 
@@ -56,8 +66,7 @@ impl Registry {
                 Ok(answer) => return Ok(answer),
                 // Do not retry a DELETE that may have taken effect: deleting the `latest` version twice would delete
                 // two versions.
-                Err(Failure::InDoubt(error)) if request.method() == "DELETE" => return Err(error),
-                Err(Failure::Refused(error) | Failure::InDoubt(error)) => error,
+                Err(failure) => failure.into_retriable(request.method())?,
             };
             if self.cluster.env.elapsed() >= deadline {
                 return Err(error);
@@ -261,4 +270,18 @@ pub(super) fn batch_of(records: &[Record], timestamp: Millis) -> BatchBuilder {
         builder.push(NewRecord { timestamp, key, value, headers: &[] });
     }
     builder
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_write_is_retried_unless_it_is_a_delete_that_may_have_taken_effect() {
+        let error = || Code::Timeout.with("no answer");
+        for (method, in_doubt) in [("POST", Ok(error())), ("PUT", Ok(error())), ("DELETE", Err(error()))] {
+            assert_eq!(Failure::InDoubt(error()).into_retriable(method), in_doubt, "{method}");
+            assert_eq!(Failure::Refused(error()).into_retriable(method), Ok(error()), "{method}");
+        }
+    }
 }

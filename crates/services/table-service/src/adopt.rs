@@ -38,18 +38,8 @@ impl Tables {
         // under the same topic, so only a folder that is newer than all known ones counts.
         let mut tables = self.catalog.entries();
         tables.retain(|one| one.source_id() == entry.source_id() && (has_own || one.id != entry.id));
-        let latest = tables.iter().map(|one| succession(&one.location)).max();
-        newer.retain(|object| match folder_of(object) {
-            folder if folder == own => names::version(&object.key) > Some(known),
-            folder => {
-                Some(succession(folder)) > latest
-                    && names::version(&object.key) > Some(0)
-                    && entry.replaced_in.is_none()
-            }
-        });
-        newer.sort_by_key(|object| {
-            (succession(folder_of(object)), names::version(&object.key), object.modified)
-        });
+        let latest = tables.iter().map(|one| &*one.location).max_by_key(|folder| succession(folder));
+        keep_newer(&mut newer, (&own, known), entry.replaced_in.is_some(), latest);
         while let Some(object) = newer.pop() {
             let folder = folder_of(object);
             // Skip a folder without a secret: it is that of a dropped table, where a deposed committer has left files.
@@ -156,6 +146,21 @@ impl Tables {
     }
 }
 
+/// Keeps the metadata files that may be adopted, and sorts the newest last. They are those after the version `known` in
+/// the folder `own` and, unless the table has been replaced, those of commits in a folder whose [`succession`] is after
+/// that of the folder `latest`.
+fn keep_newer(newer: &mut Vec<&Object>, (own, known): (&str, u64), is_replaced: bool, latest: Option<&str>) {
+    newer.retain(|object| match folder_of(object) {
+        folder if folder == own => names::version(&object.key) > Some(known),
+        folder => {
+            Some(succession(folder)) > latest.map(succession)
+                && names::version(&object.key) > Some(0)
+                && !is_replaced
+        }
+    });
+    newer.sort_by_key(|object| (succession(folder_of(object)), names::version(&object.key), object.modified));
+}
+
 /// Returns the key of the folder of the table that has this file of metadata.
 pub(crate) fn folder_of(object: &Object) -> &str {
     object.key.rsplit_once("/metadata/").map_or("", |(folder, _)| folder)
@@ -168,4 +173,51 @@ fn ends_with_merge(table: &Table) -> bool {
         names::version(&snapshot.manifest_list) == Some(table.version())
             && snapshot.summary.get("operation").is_some_and(|operation| operation == "replace")
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_types::Millis;
+
+    use super::*;
+
+    /// A metadata file: its folder, its version, and when it was written.
+    type File = (&'static str, u64, i64);
+
+    /// Returns the positions in `files` of those that the table in `r2` at version 5 may adopt, the newest last.
+    fn adoptable(files: &[File], is_replaced: bool, latest: &str) -> Vec<usize> {
+        let object = |&(folder, version, modified): &File| Object {
+            key: names::Namer::new(&format!("t/{folder}"), version, 0).metadata(b"{}"),
+            size_bytes: 2,
+            modified: Millis(modified),
+        };
+        let objects: Vec<_> = files.iter().map(object).collect();
+        let mut newer = objects.iter().collect();
+        keep_newer(&mut newer, ("t/r2", 5), is_replaced, Some(latest));
+        newer.into_iter().map(|kept| objects.iter().position(|one| one == kept).unwrap()).collect()
+    }
+
+    #[test]
+    fn only_a_later_version_or_a_commit_of_an_unknown_successor_is_adopted() {
+        // The file, whether the table has been replaced, and the newest folder that the catalog knows.
+        for case @ (file, is_replaced, latest, expected) in [
+            (("r2", 5, 0), false, "r2", false),
+            (("r2", 6, 0), false, "r2", true),
+            (("r2", 6, 0), true, "r3", true),
+            (("first", 9, 0), false, "r2", false),
+            (("r1", 9, 0), false, "r2", false),
+            (("r3", 0, 0), false, "r2", false),
+            (("r3", 1, 0), false, "r2", true),
+            (("r3", 1, 0), false, "r3", false),
+            (("r4", 1, 0), true, "r3", false),
+        ] {
+            assert_eq!(adoptable(&[file], is_replaced, latest).len(), usize::from(expected), "{case:?}");
+        }
+    }
+
+    #[test]
+    fn states_are_ranked_by_table_then_by_version_then_by_time() {
+        let files = [("r3", 1, 10), ("r2", 7, 30), ("r2", 7, 20), ("r2", 6, 40)];
+        assert_eq!(adoptable(&files, false, "r2"), [3, 2, 1, 0]);
+    }
 }

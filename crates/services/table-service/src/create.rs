@@ -8,6 +8,7 @@ use std::sync::Arc;
 use chronik_calls::table::folder;
 use chronik_config::stored::TableOrigin;
 use chronik_config::{TableConfig, TableMode};
+use chronik_runtime::store::Object;
 use chronik_table::Error;
 use chronik_table::columns::OWN_PREFIX;
 use chronik_table::convert::micros;
@@ -298,22 +299,8 @@ impl Tables {
         let mut objects = self.files.store.list(&format!("{origin}/")).await?;
         objects.retain(|object| names::is_metadata(&object.key));
         // A dropped table may have left files beside its successor. Within a table, names begin with the version.
-        let folder = |key: &str| key[..key.len() - names::file_name(key).len()].to_owned();
-        let Some(newest) = objects
-            .iter()
-            .max_by_key(|object| (succession(folder_of(object)), object.modified))
-            .map(|object| folder(&object.key))
-        else {
-            return Ok(None);
-        };
-        let version = |key: &str| {
-            names::file_name(key).trim_start_matches('v').split(['-', '.']).next()?.parse::<u64>().ok()
-        };
-        let last = objects
-            .iter()
-            .filter(|object| folder(&object.key) == newest)
-            .max_by_key(|object| (version(&object.key), object.modified));
-        let url = self.files.url(last.map_or("", |object| &object.key), false);
+        let Some((newest, last)) = newest_metadata(&objects) else { return Ok(None) };
+        let url = self.files.url(&last.key, false);
         let failed = |source: Failure| Failure::Origin { folder: origin.clone(), source: source.into() };
         let _permit = self.jobs.acquire().await;
         let location = self.files.url(newest.trim_end_matches("/metadata/"), false);
@@ -357,6 +344,21 @@ impl Tables {
     }
 }
 
+/// Returns, of the metadata files of a topic's tables, the directory of the newest table and the last file in it.
+fn newest_metadata(objects: &[Object]) -> Option<(String, &Object)> {
+    let folder = |key: &str| key[..key.len() - names::file_name(key).len()].to_owned();
+    let newest = objects.iter().max_by_key(|object| (succession(folder_of(object)), object.modified))?;
+    let newest = folder(&newest.key);
+    let version = |key: &str| {
+        names::file_name(key).trim_start_matches('v').split(['-', '.']).next()?.parse::<u64>().ok()
+    };
+    let last = objects
+        .iter()
+        .filter(|object| folder(&object.key) == newest)
+        .max_by_key(|object| (version(&object.key), object.modified))?;
+    Some((newest, last))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -365,5 +367,24 @@ mod tests {
     fn the_newest_table_of_a_topic_is_known_by_its_folder() {
         let folders = ["tables/r-1/fe", "tables/r-1/r000000000000009-ab", "tables/r-1/r000000000000010-12"];
         assert!(folders.map(succession).is_sorted_by(|one, next| one < next));
+    }
+
+    #[test]
+    fn a_restored_topic_copies_the_highest_version_of_the_newest_table() {
+        // The folder and name of the file that is copied, and of another that was written later.
+        for files in [
+            [("a", "00010-x"), ("a", "00009-x")],
+            [("a", "v10"), ("a", "v9")],
+            [("r1-b", "00001-x"), ("a", "00009-x")],
+            [("r2-a", "00001-x"), ("r1-b", "00009-x")],
+        ] {
+            let objects = [0, 1].map(|at: usize| Object {
+                key: format!("t/{}/metadata/{}.metadata.json", files[at].0, files[at].1),
+                size_bytes: 1,
+                modified: Millis(at as i64),
+            });
+            assert_eq!(newest_metadata(&objects), Some((format!("t/{}/metadata/", files[0].0), &objects[0])));
+        }
+        assert_eq!(newest_metadata(&[]), None);
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use chronik_runtime::owner::Party;
 use chronik_runtime::store::Object;
 use chronik_table::manifest::{Content, DataFile, Entry};
-use chronik_table::removals::Removals;
+use chronik_table::removals::{Erasure, Removals};
 use chronik_table::rows::Rows;
 use chronik_table::table::{Change, Deletes, Table};
 use chronik_table::{maintenance, names};
@@ -118,9 +118,32 @@ impl Tables {
         let (garbage, young): (Vec<_>, Vec<_>) =
             objects.into_iter().partition(|one| is_garbage(one, self.cluster.clocks.expiry_time(self.env())));
         self.files.delete(&garbage, &permit).await?;
-        Ok(Removals::of(&table.metadata.properties)?.erasure.is_none_or(|erasure| {
-            table.metadata.snapshots.iter().all(|snapshot| snapshot.sequence_number >= erasure.sequence)
-                && young.iter().all(|object| object.modified.0 > erasure.erased_ms)
-        }))
+        let sequences = table.metadata.snapshots.iter().map(|snapshot| snapshot.sequence_number);
+        let erasure = Removals::of(&table.metadata.properties)?.erasure;
+        Ok(erasure.is_none_or(|erasure| is_complete(&erasure, sequences, &young)))
+    }
+}
+
+/// Whether the snapshots with these sequence numbers, and the `unswept` objects, are all free of the erased rows.
+fn is_complete(erasure: &Erasure, mut sequences: impl Iterator<Item = i64>, unswept: &[Object]) -> bool {
+    sequences.all(|sequence| sequence >= erasure.sequence)
+        && unswept.iter().all(|object| object.modified.0 > erasure.erased_ms)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_erasure_is_complete_once_no_snapshot_or_unswept_file_is_from_before_it() {
+        let erasure = Erasure { offsets: String::new(), sequence: 5, erased_ms: 100 };
+        let object =
+            |modified: &i64| Object { key: String::new(), size_bytes: 1, modified: Millis(*modified) };
+        let cases: [(&[i64], &[i64], bool); 4] =
+            [(&[5, 6], &[], true), (&[4, 5], &[], false), (&[5], &[101], true), (&[5], &[101, 100], false)];
+        for case @ (sequences, modified, expected) in cases {
+            let unswept: Vec<_> = modified.iter().map(object).collect();
+            assert_eq!(is_complete(&erasure, sequences.iter().copied(), &unswept), expected, "{case:?}");
+        }
     }
 }

@@ -302,3 +302,24 @@ impl Tiering {
             .flatten()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::cluster;
+
+    #[test]
+    fn the_leader_of_a_catalog_cleans_up_unless_it_is_kafka() {
+        let state = cluster(&[1, 2, 3], &[4], &[2]);
+        let cleaner = |at, leader| responsible(&state, PartitionIndex(at), leader);
+        assert_eq!(cleaner(0, NodeId(3)), Some(NodeId(3)));
+        assert_eq!(cleaner(0, NodeId::NONE), Some(NodeId::NONE));
+        // Kafka's partitions are dealt out to the Chronik brokers that are not fenced.
+        assert_eq!([0, 1, 2].map(|at| cleaner(at, NodeId(4))), [1, 3, 1].map(|id| Some(NodeId(id))));
+    }
+
+    #[test]
+    fn nobody_cleans_up_for_kafka_while_all_chronik_brokers_are_fenced() {
+        assert_eq!(responsible(&cluster(&[1], &[4], &[1]), PartitionIndex(0), NodeId(4)), None);
+    }
+}

@@ -7,9 +7,8 @@ use std::time::Duration;
 use chronik_config::TopicConfig;
 use chronik_log::Log;
 use chronik_runtime::wait::Wait;
-use chronik_tier::Lineage;
-use chronik_tier::PartitionId;
 use chronik_tier::planner::{self, Limits, Local};
+use chronik_tier::{Lineage, PartitionId, RemoteSegment};
 use chronik_types::LeaderEpoch;
 use chronik_types::permit::Reason;
 use chronik_types::{Millis, Offset};
@@ -82,7 +81,7 @@ impl Job {
             let mut found = self.segments(|segments| planner::obsolete(segments, lineage, RECORDS_MAX))?;
             // Keep the segments of later epochs. After an unclean election, a later leader may upload other records
             // below this leader's start offset.
-            found.retain(|segment| segment.epochs.iter().all(|(of, _)| *of <= epoch));
+            found.retain(|segment| !has_later_epoch(segment, epoch));
             Ok::<_, Failure>(found)
         };
         if starts.iter().all(|(_, start)| *start == lineage.start) && obsolete_segments(&lineage)?.is_empty()
@@ -98,5 +97,25 @@ impl Job {
         self.partition.await_deletion(lineage.start, &wait).map_err(|_| Failure::Stale)?;
         self.tiering.cluster.wait_for(&wait, FOLLOWERS_WAIT).await;
         self.tiering.delete(Reason::Obsolete, &obsolete_segments(&lineage)?).await.map(drop)
+    }
+}
+
+/// Whether a segment has records of a leader epoch after `epoch`.
+fn has_later_epoch(segment: &RemoteSegment, epoch: LeaderEpoch) -> bool {
+    segment.epochs.iter().any(|(of, _)| *of > epoch)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::segment;
+
+    #[test]
+    fn a_leader_spares_a_segment_with_any_record_of_a_later_epoch() {
+        let cases: [(&[i32], bool); 5] =
+            [(&[3], false), (&[3, 5], false), (&[5, 6], true), (&[6], true), (&[-1], false)];
+        for (epochs, is_spared) in cases {
+            assert_eq!(has_later_epoch(&segment(0..10, epochs), LeaderEpoch(5)), is_spared, "{epochs:?}");
+        }
     }
 }

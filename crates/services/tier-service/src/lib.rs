@@ -248,3 +248,64 @@ fn is_chronik(state: &ClusterState, broker: NodeId) -> bool {
 fn are_all_chronik(state: &ClusterState) -> bool {
     state.brokers().all(|broker| has_tier_feature(&broker.features))
 }
+
+#[cfg(test)]
+mod tests {
+    use chronik_metadata::cluster::TIER_FEATURE;
+    use chronik_metadata::records::{Change, FeatureRangeRecord, RegisterBrokerRecord};
+    use chronik_tier::{PartitionId, SegmentId, SegmentState};
+    use chronik_types::{LeaderEpoch, Millis, Offset, PartitionIndex, TopicId};
+    use uuid::Uuid;
+
+    use super::*;
+
+    /// Returns a finished segment of `orders-0`. Each of its `epochs` has one offset, but the last has the rest.
+    pub(crate) fn segment(offsets: std::ops::Range<i64>, epochs: &[i32]) -> RemoteSegment {
+        let topic_id = TopicId(Uuid::from_u128(7));
+        RemoteSegment {
+            partition: PartitionId { topic: "orders".into(), topic_id, index: PartitionIndex(0) },
+            id: SegmentId(Uuid::nil()),
+            start: Offset(offsets.start),
+            end: Offset(offsets.end),
+            broker: NodeId(1),
+            max_timestamp: Millis(0),
+            event_time: Millis(0),
+            epochs: epochs.iter().copied().map(LeaderEpoch).zip(offsets.map(Offset)).collect(),
+            size_bytes: 1,
+            custom: None,
+            has_no_aborted: true,
+            state: SegmentState::CopyFinished,
+            origin: None,
+        }
+    }
+
+    /// Returns a cluster in which the brokers `chronik` have an object store, and the brokers `kafka` are Kafka's.
+    pub(crate) fn cluster(chronik: &[i32], kafka: &[i32], fenced: &[i32]) -> ClusterState {
+        let mut state = ClusterState::default();
+        for id in chronik.iter().chain(kafka) {
+            let tier = FeatureRangeRecord { name: TIER_FEATURE.name.into(), ..Default::default() };
+            state.apply(&Change::new(RegisterBrokerRecord {
+                broker_id: NodeId(*id),
+                features: if chronik.contains(id) { vec![tier] } else { Vec::new() },
+                fenced: fenced.contains(id),
+                ..Default::default()
+            }));
+        }
+        state
+    }
+
+    #[test]
+    fn a_topic_is_tiered_however_true_is_spelled() {
+        for (value, expected) in [("true", true), (" TRUE ", true), ("false", false), ("", false)] {
+            let overrides = OrdMap::unit("remote.storage.enable".into(), value.into());
+            assert_eq!(is_tiered(&overrides), expected, "{value:?}");
+        }
+        assert!(!is_tiered(&OrdMap::new()));
+    }
+
+    #[test]
+    fn a_fenced_kafka_broker_still_makes_the_cluster_mixed() {
+        let clusters = [cluster(&[1, 2], &[], &[2]), cluster(&[1], &[2], &[]), cluster(&[1], &[2], &[2])];
+        assert_eq!(clusters.each_ref().map(are_all_chronik), [true, false, false]);
+    }
+}

@@ -14,7 +14,7 @@ use chronik_replica::truncation::truncate_together;
 use chronik_tier::restore::{self, InBucket, Rebuild, Saved, Survey, choose_in};
 use chronik_tier::{Lineage, PartitionId, RemoteSegment, SegmentState, Segments};
 use chronik_types::permit::Reason;
-use chronik_types::{LeaderEpoch, NodeId, Offset, SortedSet, TopicId};
+use chronik_types::{LeaderEpoch, NodeId, Offset, SortedMap, SortedSet, TopicId};
 
 use super::catalogs::RECORDS_MAX;
 use super::{Failure, Tiering};
@@ -78,10 +78,15 @@ impl Tiering {
     /// the topics that other clusters tier under the same prefix, which can have our ids, since a mirrored topic has
     /// its source's id.
     async fn load_saved(&self) -> Result<(Saved, SortedSet<TopicId>), Failure> {
-        let own = format!("{}.", self.cluster.cluster_id);
+        Ok(Self::merge_saved(&self.cluster.cluster_id, restore::load(&self.remote.bucket).await?))
+    }
+
+    /// Merges the saved states of the cluster `cluster_id`, and collects the tiered topics of the other clusters.
+    fn merge_saved(cluster_id: &str, catalogs: SortedMap<String, Saved>) -> (Saved, SortedSet<TopicId>) {
+        let own = format!("{cluster_id}.");
         let mut all = Saved::default();
         let mut shared = SortedSet::new();
-        let mut catalogs: Vec<_> = restore::load(&self.remote.bucket).await?.into_iter().collect();
+        let mut catalogs: Vec<_> = catalogs.into_iter().collect();
         catalogs.sort_by_key(|(_, saved)| saved.time);
         for (name, saved) in catalogs {
             if name.starts_with(&own) {
@@ -93,7 +98,7 @@ impl Tiering {
                 shared.extend(saved.topics.all.iter().filter(|(_, it)| it.is_tiered).map(|(id, _)| id.0));
             }
         }
-        Ok((all, shared))
+        (all, shared)
     }
 
     async fn compare(
@@ -213,5 +218,71 @@ pub(super) fn id_of(partition: &Partition) -> PartitionId {
         topic: partition.name.topic.clone(),
         topic_id: partition.topic_id,
         index: partition.name.partition,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_tier::restore::{SavedPartition, SavedTopic};
+    use chronik_types::PartitionIndex;
+    use uuid::Uuid;
+
+    use super::*;
+    use crate::tests::segment;
+
+    const TOPIC: TopicId = TopicId(Uuid::from_u128(7));
+
+    /// Returns a state saved at `time`, in which partition 0 of the tiered `topic` begins at `start`.
+    fn saved(time: i64, topic: TopicId, start: i64) -> Saved {
+        let mut saved = Saved { time, ..Saved::default() };
+        saved.topics.all.insert(restore::Id(topic), SavedTopic { is_tiered: true, ..SavedTopic::default() });
+        saved.merge_partition(topic, PartitionIndex(0), SavedPartition { start, ancestors: Vec::new() });
+        saved
+    }
+
+    fn start_in(saved: &Saved) -> Option<i64> {
+        saved.partition(TOPIC, PartitionIndex(0)).map(|partition| partition.start)
+    }
+
+    #[test]
+    fn the_start_offset_is_that_of_the_latest_saved_state_with_the_topic() {
+        let cases = [
+            (saved(2, TOPIC, 40), Some(40)),
+            (saved(2, TOPIC, 0), None),
+            (saved(2, TopicId(Uuid::from_u128(8)), 40), Some(100)),
+        ];
+        for (later, expected) in cases {
+            // The names sort against the times.
+            let catalogs = [("own.a".to_owned(), later), ("own.b".to_owned(), saved(1, TOPIC, 100))];
+            assert_eq!(start_in(&Tiering::merge_saved("own", catalogs.into()).0), expected);
+        }
+    }
+
+    #[test]
+    fn another_cluster_gives_no_start_offset_and_shares_only_its_tiered_topics() {
+        let mut other = saved(1, TOPIC, 100);
+        other.topics.all.insert(restore::Id(TopicId(Uuid::from_u128(8))), SavedTopic::default());
+        let (own, shared) = Tiering::merge_saved("own", [("owner.a".to_owned(), other)].into());
+        assert_eq!((start_in(&own), shared), (None, SortedSet::from([TOPIC])));
+    }
+
+    #[test]
+    fn the_bucket_is_ahead_by_epoch_first_and_by_offset_if_an_epoch_is_unknown() {
+        // The segment's epochs and end, and the epoch of a log that ends at 100.
+        let cases: [(&[i32], i64, i32, bool); 9] = [
+            (&[5], 101, 5, true),
+            (&[5], 100, 5, false),
+            (&[4, 6], 50, 5, true),
+            (&[4], 200, 5, false),
+            (&[-1], 101, 5, true),
+            (&[-1], 100, 5, false),
+            (&[], 101, 5, true),
+            (&[5], 101, -1, true),
+            (&[5], 100, -1, false),
+        ];
+        for case @ (epochs, end, epoch, expected) in cases {
+            let local = LogEnd { epoch: LeaderEpoch(epoch), offset: Offset(100), start: Offset::ZERO };
+            assert_eq!(is_ahead(&segment(0..end, epochs), local), expected, "{case:?}");
+        }
     }
 }

@@ -119,3 +119,47 @@ fn why_untiered(state: &ClusterState, id: &PartitionId) -> Option<Reason> {
     (!state.config(&ConfigResource::topic(topic.name.clone())).is_some_and(is_tiered))
         .then_some(Reason::NotTiered)
 }
+
+#[cfg(test)]
+mod tests {
+    use chronik_metadata::cluster::ResourceKind;
+    use chronik_metadata::records::{Change, ConfigRecord, PartitionRecord, TopicRecord};
+    use chronik_types::PartitionIndex;
+
+    use super::*;
+    use crate::tests::segment;
+
+    #[test]
+    fn a_deletion_spans_to_the_highest_end_even_if_that_is_not_the_last() {
+        let segments = [10..20, 15..90, 20..30].map(|offsets| Arc::new(segment(offsets, &[0])));
+        let extent = |count| span(Reason::Unserved, segments[..count].iter()).map(|deletion| deletion.extent);
+        let up_to = |end| Some(Extent::Offsets(PartitionIndex(0), Offset(10)..Offset(end)));
+        assert_eq!([0, 1, 3].map(extent), [None, up_to(20), up_to(90)]);
+    }
+
+    #[test]
+    fn segments_are_of_use_only_to_a_known_partition_of_a_tiered_topic() {
+        let id = segment(0..1, &[0]).partition;
+        let topic = TopicRecord { name: id.topic.clone(), topic_id: id.topic_id, ..Default::default() };
+        let partition =
+            PartitionRecord { topic_id: id.topic_id, partition_id: id.index, ..Default::default() };
+        let tiered = |value: &str| ConfigRecord {
+            resource_type: ResourceKind::Topic.code(),
+            resource_name: id.topic.clone(),
+            name: "remote.storage.enable".into(),
+            value: Some(value.into()),
+            ..Default::default()
+        };
+        let mut state = ClusterState::default();
+        assert_eq!(why_untiered(&state, &id), Some(Reason::UnknownTopic));
+        for (change, expected) in [
+            (Change::new(topic), Some(Reason::UnknownTopic)),
+            (Change::new(partition), Some(Reason::NotTiered)),
+            (Change::new(tiered("true")), None),
+            (Change::new(tiered("false")), Some(Reason::NotTiered)),
+        ] {
+            state.apply(&change);
+            assert_eq!(why_untiered(&state, &id), expected, "after {change:?}");
+        }
+    }
+}

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use chronik_broker_core::limits::rate::Limit;
 use chronik_log::{LocalSegment, SegmentExport};
+use chronik_metadata::cluster::ClusterState;
 use chronik_runtime::env::Task;
 use chronik_tier::bucket::{Content, Error, Throttle};
 use chronik_tier::planner::{Limits, upload_time};
@@ -205,12 +206,7 @@ impl Job {
     pub(super) async fn abandon_unfinished(&mut self) -> Result<(), Failure> {
         let image = self.tiering.cluster.image();
         let env = &self.tiering.cluster.env;
-        let is_left = |segment: &&Arc<RemoteSegment>| {
-            let is_kafkas = !is_chronik(&image.state, segment.broker)
-                && image.state.broker(segment.broker).is_some_and(|broker| !broker.fenced);
-            segment.state == SegmentState::CopyStarted
-                && (!is_kafkas || env.now().0.saturating_sub(segment.event_time.0) > KAFKA_UPLOAD_MAX_MS)
-        };
+        let is_left = |segment: &&Arc<RemoteSegment>| may_abandon(&image.state, segment, env.now());
         let left: Vec<_> =
             self.segments(|segments| segments.unfinished().filter(is_left).cloned().collect())?;
         let now = env.elapsed();
@@ -231,6 +227,14 @@ impl Job {
         records.truncate(RECORDS_MAX);
         self.tiering.write(&records).await
     }
+}
+
+/// Whether a segment is an unfinished upload on which no running Kafka broker may still be working.
+fn may_abandon(state: &ClusterState, segment: &RemoteSegment, now: Millis) -> bool {
+    let is_kafkas = !is_chronik(state, segment.broker)
+        && state.broker(segment.broker).is_some_and(|broker| !broker.fenced);
+    segment.state == SegmentState::CopyStarted
+        && (!is_kafkas || now.0.saturating_sub(segment.event_time.0) > KAFKA_UPLOAD_MAX_MS)
 }
 
 /// An announced upload. If it is dropped before it has finished, it is cleaned up.
@@ -305,5 +309,31 @@ impl Tiering {
                 tiering.copied.record(windows, tiering.env().elapsed(), bytes as f64);
             })
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_types::NodeId;
+
+    use super::*;
+    use crate::tests::{cluster, segment};
+
+    #[test]
+    fn an_unfinished_upload_is_abandoned_unless_a_running_kafka_broker_began_it_within_a_day() {
+        use SegmentState::{CopyStarted, DeleteStarted};
+        let brokers = cluster(&[1], &[2, 3], &[3]);
+        let [chronik, kafka, fenced_kafka, unregistered] = [1, 2, 3, 4].map(NodeId);
+        for case @ (broker, state, age_ms, expected) in [
+            (chronik, CopyStarted, 0, true),
+            (chronik, DeleteStarted, 0, false),
+            (kafka, CopyStarted, 86_400_000, false),
+            (kafka, CopyStarted, 86_400_001, true),
+            (fenced_kafka, CopyStarted, 0, true),
+            (unregistered, CopyStarted, 0, true),
+        ] {
+            let upload = RemoteSegment { broker, state, event_time: Millis(500), ..segment(0..10, &[0]) };
+            assert_eq!(may_abandon(&brokers, &upload, Millis(500 + age_ms)), expected, "{case:?}");
+        }
     }
 }
