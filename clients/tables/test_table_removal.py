@@ -147,12 +147,23 @@ def test_an_erasure_outlasts_the_only_table_that_had_the_row(broker, run, query)
     create(broker.bootstrap, "notes", APPEND | {"chronik.table.bad.records": "skip"})
     send(broker, "notes", {"ann": "hers", "bob": "his"})
     former = recreate(run, "notes", "--columns 'text string'")
-    run("table erase notes --key ann --yes")
+    assert_contains(run("table erase notes --key ann --yes", expect="failure"), "has skipped bad records")
     run(f"table drop {former} --yes")
     run("topic alter notes --set chronik.table.bad.records=row")
     recreate(run, "notes")
     Catalog.of(broker).wait_current(broker.bootstrap, "notes")
     assert query("notes", "_kafka_offset") == [1]
+
+
+def test_a_skipped_record_is_erased_by_its_offset(broker, run, query):
+    create(broker.bootstrap, "skips", APPEND | {"chronik.table.bad.records": "skip", "chronik.table.columns": "n int"})
+    send(broker, "skips", {"ann": "hers", "bob": "his"})
+    run("table erase skips --offsets 0:0 --yes")
+    run("topic alter skips --set chronik.table.bad.records=row")
+    assert "has no row" not in run("table verify skips", expect="failure")
+    recreate(run, "skips")
+    Catalog.of(broker).wait_current(broker.bootstrap, "skips")
+    assert query("skips", "_kafka_offset") == [1]
 
 
 def test_expired_rows_stay_gone_and_expire_without_their_topic(broker, run):

@@ -74,11 +74,12 @@ def test_tables_go_on_or_stop(servers):
 
     assert_contains(run("topic alter plain --set chronik.table.exclude=item", expect="failure"), "closed")
     run("topic alter logins --set retention.ms=-1")
-    run("topic alter logins --unset chronik.table.exclude --yes")
+    assert_contains(run("topic alter logins --unset chronik.table.exclude --yes", expect="failure"), "--closed")
     node.restart()
     assert_stopped("logins")
     assert_contains(run("table recreate logins --yes", expect="failure"), "--closed")
     former = recreate(run, "logins", "--columns 'item string' --closed")
     await_table(run, "logins", rows=2, warnings=[])
     assert (values("logins", "item"), values(former, "item")) == ([("tea",)] * 2, [("tea",)])
+    run("topic alter logins --unset chronik.table.exclude --yes")
     assert SECRET not in stored(bucket, "logins")

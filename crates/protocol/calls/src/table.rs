@@ -68,7 +68,7 @@ crate::field::messages! {
         pub rows: u64,
         /// If a key was given, the number of other rows whose keys are not text.
         pub binary_keys: u64,
-        /// Whether the table is closed and does not declare `_kafka_key`, so that its rows have no keys.
+        /// Whether a search by key may miss records: the table was closed without `_kafka_key`, or has skipped some.
         pub lacks_keys: bool,
         /// By partition, the table's next offset and the topic's high watermark, or `i64::MAX` if that is unknown.
         pub offsets: Vec<(i64, i64)>,

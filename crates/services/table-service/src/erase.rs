@@ -41,7 +41,11 @@ struct Search {
 impl Search {
     fn erases(&mut self, rows: &Rows, row: usize) -> bool {
         let cell = |name| self.columns.named(name).map_or(Cell::Null, |column| rows.cell(column, row));
-        let [partition, offset, key] = SEARCHED.map(cell);
+        self.selects(SEARCHED.map(cell))
+    }
+
+    /// Returns whether the row with these cells in the [`SEARCHED`] columns is to be erased, and counts it.
+    fn selects(&mut self, [partition, offset, key]: [Cell; 3]) -> bool {
         // A row that another engine has added may have no offset.
         let place = match (partition, offset) {
             (Cell::Integer(partition), Cell::Integer(offset)) => Some((partition as i32, offset)),
@@ -76,7 +80,8 @@ impl Tables {
         }
         let mut removals = Removals::of(&table.metadata.properties)?;
         let erased = Erased {
-            lacks_keys: Progress::of(&table.metadata.properties).is_some_and(|progress| progress.lacks_keys),
+            lacks_keys: Progress::of(&table.metadata.properties)
+                .is_some_and(|progress| progress.lacks_keys || progress.skipped_records > 0),
             offsets: self.offsets_and_ends(entry).await,
             tables: self
                 .catalog
@@ -114,6 +119,13 @@ impl Tables {
         }
         if entry.replaced_in.is_none() && !selection.is_dry_run {
             search.offsets.extend(self.offsets_in_replaced(entry, &search.selection).await?);
+            // A skipped bad record has no row, but a new table with other columns could give it one.
+            for &(partition, offset) in &selection.offsets {
+                if entry.next_offsets.get(partition as usize).is_some_and(|next| (0..*next).contains(&offset))
+                {
+                    search.offsets.insert(PartitionIndex(partition), Offset(offset));
+                }
+            }
         }
         if change.removed.is_empty() && (selection.is_dry_run || search.offsets == known) {
             return Ok((search.erased, None));
@@ -177,5 +189,52 @@ impl Tables {
         self.files.put(vec![(offsets.clone(), bytes)]).await?;
         let erased_ms = self.env().now().0.max(table.metadata.last_updated_ms + 1);
         Ok(Erasure { offsets, sequence: table.metadata.last_sequence_number + 1, erased_ms })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn search(key: Option<&'static str>, offsets: &[(i32, i64)]) -> Search {
+        let selection = Selection { key: key.map(Into::into), offsets: offsets.to_vec(), is_dry_run: false };
+        Search { selection, columns: Arc::default(), offsets: Offsets::default(), erased: Erased::default() }
+    }
+
+    fn row(partition: i64, offset: i64, key: &[u8]) -> [Cell; 3] {
+        [Cell::Integer(partition), Cell::Integer(offset), Cell::Binary(key.to_vec())]
+    }
+
+    #[test]
+    fn a_row_is_erased_for_its_exact_key_or_for_its_offset_in_its_partition() {
+        let mut search = search(Some("ann"), &[(1, 7)]);
+        for (cells, expected) in [
+            (row(0, 1, b"ann"), true),
+            (row(0, 2, b"anna"), false),
+            (row(0, 7, b"bob"), false),
+            (row(1, 7, b"bob"), true),
+            ([Cell::Integer(1), Cell::Integer(8), Cell::Null], false),
+            ([Cell::Null, Cell::Null, Cell::Binary(b"ann".to_vec())], true),
+        ] {
+            assert_eq!(search.selects(cells.clone()), expected, "{cells:?}");
+        }
+        let offsets: Vec<_> = search.offsets.iter().map(|(index, offset)| (index.0, offset.0)).collect();
+        assert_eq!((search.erased.rows, offsets), (3, vec![(0, 1), (1, 7)]));
+    }
+
+    #[test]
+    fn a_search_by_key_counts_the_binary_keys_that_it_leaves() {
+        let cases: [(_, &[u8], _); 5] = [
+            (Some("ann"), b"bob", 0),
+            (Some("ann"), b"\0\0\0\0\x01ann", 1),
+            (Some("ann"), b"\xff", 1),
+            (Some("\0"), b"\0", 0),
+            (None, b"\xff", 0),
+        ];
+        for case @ (wanted, key, expected) in cases {
+            let mut search = search(wanted, &[]);
+            search.selects(row(0, 0, key));
+            assert_eq!(search.erased.binary_keys, expected, "{case:?}");
+        }
     }
 }

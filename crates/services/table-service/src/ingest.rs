@@ -81,6 +81,7 @@ struct Batch {
     kept: Kept,
     bytes_max: usize,
     bad_records: u64,
+    skipped_records: u64,
     extra_rows: u64,
     records: usize,
     env: Arc<dyn Env>,
@@ -168,6 +169,7 @@ impl Tables {
         let columns = Arc::clone(batch.converter.columns());
         let mut change = Change { added: output.finish().await?, ..Change::default() };
         progress.bad_records += batch.bad_records;
+        progress.skipped_records += batch.skipped_records;
         progress.extra_rows += batch.extra_rows;
         progress.warn_of_rows(&batch.converter);
         let topic = self.cluster.topic_config(&self.cluster.image(), &handle.topic);
@@ -224,6 +226,7 @@ impl<'a> Ingest<'a> {
             kept: tables.cluster.budget.keep(Party::Service(SERVICE), 0),
             bytes_max: tables.rows_bytes_max(),
             bad_records: 0,
+            skipped_records: 0,
             extra_rows: 0,
             records: 0,
             env: Arc::clone(&tables.cluster.env),
@@ -642,8 +645,27 @@ impl Batch {
         self.records += 1;
         if self.replay_end.is_none() {
             self.bad_records += u64::from(converted.is_bad);
+            self.skipped_records += u64::from(converted.is_bad && !converted.has_row);
             self.extra_rows += u64::from(converted.has_extra);
         }
         ControlFlow::Continue(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_part_of_a_gap_that_was_due_counts_as_compacted() {
+        for (start, end, expected) in
+            [(12, 15, 3), (5, 11, 1), (19, 30, 1), (0, 30, 10), (20, 30, 0), (0, 5, 0), (15, 12, 0)]
+        {
+            assert_eq!(
+                overlap(Offset(10)..Offset(20), Offset(start)..Offset(end)),
+                expected,
+                "{start}..{end}"
+            );
+        }
     }
 }

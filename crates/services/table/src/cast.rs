@@ -115,7 +115,9 @@ fn cast_time(text: &str, to: Primitive) -> Option<Cast<'static>> {
         nanos.div_euclid(1000) as i64 - offset.map_or(0, |offset| i64::from(offset.seconds())) * 1_000_000;
     let value = Value::Integer(if to == Date { micros / DAY_MICROS } else { micros });
     // A leap second is parsed as the second before it, and the name of a time zone is dropped.
-    let is_exact = nanos % 1000 == 0 && ![":60", "T235960", "["].iter().any(|part| text.contains(part));
+    let clock = text.split_once(['T', 't', ' ']).map_or(String::new(), |(_, clock)| clock.replace(':', ""));
+    let is_leap = clock.get(4..6) == Some("60");
+    let is_exact = nanos % 1000 == 0 && !is_leap && !text.contains('[');
     (own == to && MICROS.contains(&micros)).then_some(if is_exact {
         Cast::Exact(value)
     } else {

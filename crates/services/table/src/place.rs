@@ -113,6 +113,13 @@ impl<'a> Placer<'a> {
         self.keep(cell)
     }
 
+    /// Whether a string column may hold `cell` as JSON text. A closed table never stores a nested value that way,
+    /// because it can contain fields that are not declared.
+    fn may_print(&self, cell: &Cell) -> bool {
+        let is_nested = matches!(cell, Cell::Struct(_) | Cell::Branch(_) | Cell::List(_) | Cell::Map(_));
+        self.prints && !(is_nested && self.only.is_some())
+    }
+
     fn value(&mut self, column: &'a Column, cell: &Cell, position: u32) -> Result<(), TooLarge> {
         match (&column.ty, cell) {
             (_, Cell::Null) => Ok(()),
@@ -124,7 +131,7 @@ impl<'a> Placer<'a> {
                     self.rows.push_at(column.id, position, Some(value));
                     if matches!(cast, Cast::Near(_)) { self.keep(cell) } else { Ok(()) }
                 }
-                None if self.prints && *primitive == Primitive::String => {
+                None if *primitive == Primitive::String && self.may_print(cell) => {
                     self.rows.push_at(column.id, position, Some(Value::Bytes(cell.text().as_bytes())));
                     Ok(())
                 }

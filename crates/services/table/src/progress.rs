@@ -14,6 +14,7 @@ use crate::upsert::{self, Warning};
 const NEXT_OFFSETS: &str = "chronik.next-offsets";
 const EPOCHS: &str = "chronik.leader-epochs";
 const BAD: &str = "chronik.bad-records";
+const SKIPPED: &str = "chronik.skipped-records";
 const MISSED: &str = "chronik.missed-offsets";
 const DIVERGED: &str = "chronik.diverged-offsets";
 const DIVERGENCES: &str = "chronik.diverged-ranges";
@@ -39,6 +40,8 @@ pub struct Progress {
     /// By partition. Empty until the first commit.
     pub positions: Vec<Position>,
     pub bad_records: u64,
+    /// The bad records that got no row.
+    pub skipped_records: u64,
     /// The rows that were written with `_kafka_extra`.
     pub extra_rows: u64,
     pub missed_offsets: u64,
@@ -137,6 +140,7 @@ impl Progress {
             upserts: read(properties, UPSERTS)?,
             positions: next.into_iter().zip(epochs).map(position).collect(),
             bad_records: read(properties, BAD)?,
+            skipped_records: read(properties, SKIPPED)?,
             missed_offsets: read(properties, MISSED)?,
             diverged_offsets: read(properties, DIVERGED)?,
             gaps: read(properties, GAPS)?,
@@ -169,6 +173,7 @@ impl Progress {
             (NEXT_OFFSETS, json!(self.next_offsets())),
             (EPOCHS, json!(epochs)),
             (BAD, json!(self.bad_records)),
+            (SKIPPED, json!(self.skipped_records)),
             (MISSED, json!(self.missed_offsets)),
             (DIVERGED, json!(self.diverged_offsets)),
             (GAPS, json!(self.gaps)),

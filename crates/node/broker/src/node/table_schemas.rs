@@ -26,21 +26,34 @@ impl TableSchemas {
         })
     }
 
-    /// Returns the versions that have a record's identifier and are in one of the topic's own subjects: `<topic>-key`,
-    /// `<topic>-value` or `<topic>-<record>`. Each schema context has its own ids, so they may be different schemas.
+    /// Returns the version that a record's identifier refers to, if it is in one of the topic's own subjects:
+    /// `<topic>-key`, `<topic>-value` or `<topic>-<record>`. Other schema contexts count only if the default one lacks
+    /// the topic's subject.
+    ///
+    /// # Errors
+    /// The identifier is ambiguous: each context has its own ids, and a record does not say which context it uses.
     fn own<'a>(
         &self,
         state: &'a RegistryState,
         (topic, part): (&str, Part),
         identifier: Identifier,
-    ) -> Vec<&'a Arc<Version>> {
+    ) -> Result<Option<&'a Arc<Version>>, String> {
         let (subjects, by_name) = (state.subjects_of(topic, part), part.subject(topic));
-        let is_own = |version: &&Arc<Version>| {
+        let is_of_topic = |version: &&Arc<Version>| {
             subjects.iter().any(|subject| **subject == *version.subject)
                 || name::plain(&version.subject) == by_name
                 || self.is_of_record(state, topic, version)
         };
-        state.contexts().flat_map(|context| state.identified(context, identifier)).filter(is_own).collect()
+        let all = state.contexts().flat_map(|context| state.identified(context, identifier));
+        let all: Vec<_> = all.filter(is_of_topic).collect();
+        if let Some([one, other]) = all.array_windows().find(|[one, other]| one.guid != other.guid) {
+            let [one, other] = [&one.subject, &other.subject];
+            return Err(format!(
+                "{one} and {other} have different schemas with this id; delete one permanently"
+            ));
+        }
+        let counts = |context| subjects.iter().any(|subject| name::split(subject).0 == context);
+        Ok(all.into_iter().rfind(|version| counts(version.context())))
     }
 
     /// Returns the latest version of one of the topic's own subjects, in any context. A soft-deleted one counts.
@@ -70,17 +83,10 @@ impl SchemaSource for TableSchemas {
                     return Lookup::Unknown;
                 };
                 let version = match named {
-                    Named::Id(identifier) => {
-                        let mut own = self.own(state, (&topic, part), identifier);
-                        if let Some([one, other]) = own.array_windows().find(|[a, b]| a.guid != b.guid) {
-                            let [one, other] = [&one.subject, &other.subject];
-                            return Lookup::Unusable(format!(
-                                "{one} and {other} have different schemas with this id; delete one of the two \
-                                 subjects permanently"
-                            ));
-                        }
-                        own.pop()
-                    }
+                    Named::Id(identifier) => match self.own(state, (&topic, part), identifier) {
+                        Ok(version) => version,
+                        Err(why) => return Lookup::Unusable(why),
+                    },
                     Named::Own => self.any_own(state, &topic, part),
                 };
                 match (version, named) {

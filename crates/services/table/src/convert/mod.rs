@@ -363,14 +363,8 @@ impl Layout {
         let is_json = value.reader.author() == Author::Subject { is_json: true };
         let is_plain_json = match value.reader.source {
             Source::Unknown => !self.stores_bytes(schemas)?,
-            // A JSON Schema such as `{"type": "object"}` leaves the members to the declaration.
-            _ => {
-                let is_object = is_json && value.bytes.trim_ascii_start().starts_with(b"{");
-                is_object
-                    && !has_fields
-                    && !self.evolver.declared.is_empty()
-                    && self.columns.named(WHOLE).is_none()
-            }
+            // A JSON Schema such as `{"type": "object"}` has no fields, so its objects are treated as plain JSON.
+            _ => is_json && !has_fields && value.bytes.trim_ascii_start().starts_with(b"{"),
         };
         if is_plain_json {
             row.fields = value.object()?;
@@ -391,9 +385,7 @@ impl Layout {
         }
         let whole = if has_fields { None } else { Some(WHOLE) };
         let (cell, omitted) = value.cell()?;
-        // JSON is not validated against its schema, so any field may hold undeclared members. A closed table must not
-        // store those as JSON text.
-        row.prints = !(self.evolver.is_closed && is_json);
+        row.prints = true;
         row.fields = match cell {
             _ if whole.is_some() => Cell::Struct(vec![(WHOLE.to_owned(), cell)]),
             Cell::Branch(branch) => Cell::Struct(vec![*branch]),

@@ -334,9 +334,31 @@ fn a_stray_record_does_not_fill_a_field_that_is_called_value() {
 
 #[test]
 fn a_json_schema_without_properties_fills_the_declared_columns() {
-    let mut topic = Topic::new(&[(TableConfig::COLUMNS, "n long")], Format::Json, &[r#"{"type":"object"}"#]);
+    let mut topic = Topic::new(&[], Format::Json, &[r#"{"type":"object"}"#]);
     topic.add(0, r#"{"n":1}"#);
-    assert_eq!(topic.column("n"), "1");
+    topic.reload(&[(TableConfig::COLUMNS, "n long, value string")]).unwrap();
+    topic.add(0, r#"{"n":2,"value":"on"}"#);
+    assert_eq!([topic.column("n"), topic.column("value")], ["null 2", r#"null "on""#]);
+    assert_eq!(topic.column(columns::EXTRA), r#""{\"n\":1}" null"#);
+}
+
+#[test]
+fn a_closed_table_stores_no_nested_value_as_a_string() {
+    let schema = r#"syntax = "proto3"; message M { string pin = 1; M boss = 2; }"#;
+    let settings = [(TableConfig::COLUMNS, "boss string"), (TableConfig::CLOSED, "true")];
+    let mut topic = Topic::new(&settings, Format::Protobuf, &[schema]);
+    for _ in 0..2 {
+        topic.add(0, r#"{"boss":{"pin":"secret"}}"#);
+    }
+    assert_eq!((&*topic.column("boss"), topic.warnings()), ("null", vec!["values"]));
+}
+
+#[test]
+fn a_leap_second_is_kept_in_any_notation() {
+    for (time, is_leap) in [("T23:59:60Z", true), (" 235960Z", true), ("T23:59:59.60Z", false)] {
+        let mut topic = Topic::plain("at timestamptz", &[]);
+        assert_eq!(topic.add_bytes(format!(r#"{{"at":"2016-12-31{time}"}}"#).as_bytes()).has_extra, is_leap);
+    }
 }
 
 #[test]

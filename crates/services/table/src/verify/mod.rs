@@ -294,9 +294,10 @@ impl Comparison {
     /// Ends the comparison, after the last rows.
     pub fn finish(&mut self, removed: &Removed) -> Findings {
         let mut findings = std::mem::take(&mut self.findings);
-        // If bad records are skipped, as many records may lack a row as the table has counted as bad.
+        // As many records may lack a row as the table has skipped. Chronik 1.0 counted those only as bad records.
+        let Progress { bad_records, skipped_records, .. } = self.progress;
         let mut skipped =
-            if self.config.bad_records == BadRecords::Skip { self.progress.bad_records } else { 0 };
+            if self.config.bad_records == BadRecords::Skip { bad_records } else { skipped_records };
         for (index, partition) in &self.partitions {
             let lacking = partition.records.iter().filter(|noted| noted.row == Expected::One);
             for noted in lacking.filter(|noted| !removed.has(*index, noted.offset, noted.micros)) {

@@ -92,7 +92,11 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
             table.erase_all(&mut client, &selection)?
         };
         if erased.lacks_keys && arguments.key.is_some() {
-            obstacles.push(format!("{} was closed without _kafka_key: give --offsets", table.status.name));
+            obstacles.push(format!(
+                "{} lacks some keys, since it was closed without _kafka_key or has skipped bad records: find the \
+                 offsets with `chronik consume --key`, and give --offsets",
+                table.status.name
+            ));
         }
         results.push(erased);
         obstacles.extend(obstacle);

@@ -35,6 +35,18 @@ pub(super) fn check_topic(
             return Err(CommandError::new(ErrorCode::InvalidConfig, format!("{key} is gone; {remedy}.")));
         }
     }
+    // The exclusion is the only record of what must stay out of the topic's future tables.
+    if let Some(before) = before
+        && is_new(TableConfig::EXCLUDE)
+        && !TableConfig::resolve(after).leaves_out(&TableConfig::resolve(before).excluded)
+    {
+        let message = format!(
+            "Without {}, a table of {name} would store the excluded fields; first declare the others with \
+             `chronik table declare {name} --closed --columns ...`.",
+            TableConfig::EXCLUDE
+        );
+        return Err(CommandError::new(ErrorCode::InvalidConfig, message));
+    }
     let Some(mode) = TableMode::of(after) else { return Ok(()) };
     let refuse = |reason: &str| {
         let message = format!("{name} cannot have chronik.table={}: {reason}.", mode.name());
