@@ -1,6 +1,6 @@
 //! Encodes the record batches of the prebuilt requests, and generates their values.
 //!
-//! The values come from a fixed seed, so that every peer and every run gets the same bytes.
+//! The values come from a fixed seed, so that every broker and every run gets the same bytes.
 
 use std::io::Write;
 use std::time::{SystemTime, UNIX_EPOCH};

@@ -23,10 +23,10 @@ pub const COLOURS: [RGBColor; 7] = [
     RGBColor(0, 158, 115),
     RGBColor(204, 121, 167),
 ];
-/// The records per second of the charted rows.
+/// Only the workloads ([`ROWS`]) that produce this many records per second are charted.
 const RATE: u64 = 5000;
 
-/// Plots the median p50 latency of the rows with `acks=all` at [`RATE`], one line per peer.
+/// Plots the p50 latency (the median over all runs) with `acks=all` at [`RATE`], one line per broker under test.
 pub fn draw(report: &Report, peers: &[Peer], file: &Path) -> Result<()> {
     let lines: Vec<(Peer, Vec<(f64, f64)>)> = peers.iter().map(|&peer| (peer, line(report, peer))).collect();
     let points = || lines.iter().flat_map(|(_, points)| points);

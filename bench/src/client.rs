@@ -1,6 +1,6 @@
-//! A minimal client for the few requests that the benchmark sends itself, in old versions that every peer supports:
+//! A minimal client for the few requests that the benchmark sends itself, in old versions that every broker supports:
 //! ApiVersions 0, Metadata 4, CreateTopics 2, DeleteTopics 1, IncrementalAlterConfigs 0, Produce 7, ListOffsets 1 and
-//! FindCoordinator 0. They time the startup, manage the rows' topics, and check that a peer holds what it acknowledged.
+//! FindCoordinator 0. It is used to time the startup, manage topics, and check that a broker has what it acknowledged.
 
 use std::io::{BufReader, Read, Write};
 use std::net::TcpStream;

@@ -20,7 +20,7 @@ const SEGMENT_BYTES_PER_KEY: u64 = 168;
 pub fn fill(broker: &Running, topic: &str, keys: u64) -> Result<()> {
     let mut client = broker.client()?;
     client.configure(topic, "segment.bytes", &(keys * SEGMENT_BYTES_PER_KEY).to_string())?;
-    // This is the default. With it, deleting the replaced segments is not part of the measurement.
+    // Restore the default delay, so that the replaced segments are deleted after the measurement.
     client.configure(topic, "file.delete.delay.ms", "60000")?;
     let mut random = Random::default();
     let value = random.bytes(VALUE_BYTES);

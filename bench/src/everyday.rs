@@ -3,8 +3,8 @@
 //!
 //! `clients/programs/franz-go/everyday` and `clients/programs/java/Everyday.java` take the same arguments:
 //! `BOOTSTRAP TOPIC MODE RECORDS_PER_S PRODUCERS READERS WARM_UP_SECONDS SECONDS`. They print `warm` after the warm-up,
-//! go on with the same connections and no pause, and end with one line of figures. A latency runs from the time at
-//! which a record was due to its arrival at a reader. They fail unless each reader gets as many records as were sent.
+//! continue on the same connections without a pause, and finally print one line of results. Latency is measured from a
+//! record's scheduled send time to its arrival at a reader. Both programs fail if a reader misses a record.
 
 use std::path::Path;
 
@@ -46,7 +46,7 @@ pub enum Mode {
     Plain,
     /// Each reader is a group that commits after every poll.
     Commits,
-    /// Each producer commits one transaction of [`TRANSACTION_RECORDS`] after the other.
+    /// Each producer commits transactions of [`TRANSACTION_RECORDS`] records back to back.
     Transactions,
 }
 

@@ -1,4 +1,4 @@
-//! A minimal broker that does only what this load requires: parse the request, verify each batch's checksum, assign
+//! The floor broker, which does only what the benchmark requires: parse a request, verify each batch's checksum, assign
 //! offsets, write to one file per partition (optionally making it durable), and respond. It does not decompress.
 //!
 //! It shows the limit of the machine, as a baseline for real brokers. It has no recovery, no configuration, and no
@@ -39,7 +39,7 @@ pub struct Options {
 }
 
 const READ_BYTES: usize = 4 << 20;
-/// The most connections that have a thread of their own, and the read buffer of each of the others.
+/// The maximum number of connections with a dedicated thread. Each further one gets a buffer of `SHARED_READ_BYTES`.
 const THREADS_MAX: usize = 32;
 const SHARED_READ_BYTES: usize = 4 << 10;
 /// Up to this many files are synced one by one. For more, the journal or one `syncfs` is cheaper.

@@ -1,8 +1,8 @@
-//! The floor broker's journal: the cheapest way to make small batches in many files durable.
+//! The journal of the floor (minimal baseline) broker: the cheapest way to make small batches in many files durable.
 //!
-//! The batches of a round are written a second time, with one direct write into a preallocated file, and only that file
-//! is synced. The file has two halves. While one half fills, a thread syncs the file system, after which the other half
-//! can be reused.
+//! The batches appended since the last sync are written a second time, with one direct write into a preallocated file,
+//! and only that file is synced. The file has two halves. While one half fills, a thread syncs the file system, after
+//! which the other half can be reused.
 
 use std::fs::File;
 use std::io;

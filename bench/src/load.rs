@@ -1,6 +1,6 @@
-//! Runs a row on a broker, and measures what it costs.
+//! Runs a workload (a [`Row`] of the result table) on a broker, and measures its cost.
 //!
-//! A run that produces counts only if the client reports every record as delivered and the broker's end offsets agree.
+//! A produce run is valid only if the client reports every record as delivered and the broker's end offsets agree.
 //! The broker's CPU and memory use come from `/proc`. Every run has new topics, and deletes them when it is done.
 
 use std::fs;
@@ -76,10 +76,10 @@ pub struct Scale {
 const CROWD_PARTITIONS: i32 = 100;
 /// The timeout for a broker to become ready to coordinate groups.
 const READY_MAX: Duration = Duration::from_mins(1);
-/// How long after the last acknowledgement the end offsets may take to include it.
+/// The timeout for the end offsets to include the last acknowledged record.
 const VISIBLE_MAX: Duration = Duration::from_secs(5);
-/// Client buffer settings. They also restore librdkafka's default `linger.ms`: the tool sets it to 1,000, and would
-/// spend its last second waiting.
+/// Client buffer settings. They also restore librdkafka's default `linger.ms`, because `rdkafka_performance` sets it to
+/// 1,000 and would spend its last second waiting.
 const BUFFER: [&str; 6] = [
     "-X",
     "queue.buffering.max.messages=500000",
@@ -217,7 +217,7 @@ impl<'a> Loader<'a> {
         Ok(topic)
     }
 
-    /// Does the measured part of a row. `started` is its client, if that has warmed up and is running.
+    /// Runs the measured part of a row. `started` is the client, for rows that start it early to warm up.
     fn work(
         &mut self,
         broker: &Running,
@@ -273,7 +273,7 @@ impl<'a> Loader<'a> {
             Work::JavaEndToEnd { count } => java.end_to_end(count / divide),
             Work::Everyday(load) => {
                 let (report, records) = everyday::finish(started.context("the load has not started")?)?;
-                // Transaction markers take offsets too, so there only the readers' counts are checked.
+                // Transaction markers take offsets too, so a transactional run checks only the readers' counts.
                 if load.mode != Mode::Transactions {
                     check_delivered(broker, topic, everyday::PARTITIONS, records, records)?;
                 }
@@ -297,8 +297,8 @@ impl<'a> Loader<'a> {
         Ok(topic)
     }
 
-    /// Returns how many bytes a flood writes. A cluster gets 40 % of a single node's, because its replicas share one
-    /// disk.
+    /// Returns how many bytes a [`Flood`] writes. A cluster gets 40 % of the amount for a single node, because its
+    /// replicas share one disk.
     fn bytes(&self, broker: &Running, flood: Flood) -> u64 {
         flood.megabytes * if broker.node_count() == 1 { 1_000_000 } else { 400_000 } / self.scale.divide
     }

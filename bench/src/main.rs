@@ -1,10 +1,10 @@
 //! `cargo xtask bench`: compares Chronik with other brokers on this machine, under the same load from a third-party
 //! client, in one table.
 //!
-//! A shared machine's speed varies more than most code changes affect it. So all peers are up at once, and take turns
-//! at each row, back to back and in a rotating order. A run waits for a quiet machine, and is repeated, up to a limit,
-//! if other processes used too much of it. The broker's end offsets must match the client's count. The table shows
-//! medians and ranges, never a best run.
+//! On a shared machine, noise exceeds the effect of most code changes. So all brokers under test ("peers") are up at
+//! once, and take turns at each workload ("row") in a rotating order. A run waits for a quiet machine, and is repeated,
+//! up to a limit, if other processes used too much CPU. The broker's end offsets must match the client's count. The
+//! table shows medians and ranges, never a best run.
 
 #![allow(unreachable_pub, reason = "in a binary, `pub` means: for the other modules")]
 #![expect(clippy::print_stdout, reason = "a report on the terminal is what this command is for")]
@@ -170,7 +170,7 @@ fn measure(root: &Path, options: &Options) -> Result<Report> {
         .clone()
         .unwrap_or_else(|| std::env::temp_dir().join(format!("chronik-bench-{}", std::process::id())));
     fs::create_dir_all(&home)?;
-    // A thousand connections exceed the usual soft limit, here and in the floor broker.
+    // Raise the limit on open files: this process and the floor broker each need over a thousand connections.
     let maximum = getrlimit(Resource::Nofile).maximum;
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?;
     let mut report = Report { machine: machine(), nodes: options.nodes(), ..Report::default() };
@@ -201,8 +201,8 @@ fn measure(root: &Path, options: &Options) -> Result<Report> {
     Ok(report)
 }
 
-/// Starts the peer, and measures it while it is idle. If [`FILL`] is named, runs it and times a restart after `kill
-/// -9`.
+/// Starts the peer, and measures it while it is idle. If `--rows` selects [`FILL`], also runs that row and times a
+/// restart after `kill -9`.
 fn time_starts(
     options: &Options,
     tools: &Tools,

@@ -1,7 +1,7 @@
 //! Starts the brokers under comparison, each as one process or a cluster of processes with empty directories.
 //!
 //! Every peer has two variants: one acknowledges a write once it is in the page cache, the other once it is on disk.
-//! Chronik defaults to the disk, Kafka to the page cache; the floor has both.
+//! Chronik defaults to the disk, and Kafka to the page cache. The "floor" is a minimal broker used as the baseline.
 
 use std::fmt::Write;
 use std::fs;

@@ -21,8 +21,8 @@ pub fn children_cpu_seconds() -> f64 {
         .map_or(0.0, |f| (field(&f, 16) + field(&f, 17)) / TICKS_PER_SECOND)
 }
 
-/// CPU seconds of the machine since boot, without ours, our children's and those of the kernel's threads, which write
-/// back what a broker has left in the page cache.
+/// Returns the CPU seconds that unrelated processes have used since boot. Excludes this process, its children, and
+/// kernel threads, because kernel threads write back what a broker has left in the page cache.
 pub fn others_cpu_seconds() -> f64 {
     let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
     let ticks: f64 = processes

@@ -24,7 +24,7 @@ impl Program {
         Ok(Program { command, child, output: output.to_owned() })
     }
 
-    /// Waits until the program has printed `line`, or has ended. [`Program::output`] reports a failure.
+    /// Waits until the program has printed `line` or has exited. The exit status is checked by [`Program::output`].
     pub fn wait_for_line(&mut self, line: &str) -> Result<()> {
         quiet::until(&format!("the client prints {line:?}"), || {
             let has_printed = fs::read_to_string(&self.output)?.lines().any(|printed| printed == line);

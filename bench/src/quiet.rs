@@ -16,7 +16,7 @@ const STALL: Duration = Duration::from_millis(15);
 const QUIET_FOR: Duration = Duration::from_millis(2500);
 /// The interval over which the processors' load is sampled.
 const SAMPLE: Duration = Duration::from_millis(200);
-/// The share of the processors that the peers may use while they wait for their turns.
+/// The share of the processors that the brokers under test may use while they are idle.
 const IDLE_PEERS_PERCENT: f64 = 15.0;
 /// The timeout of [`until`].
 const WAIT_MAX: Duration = Duration::from_mins(3);
@@ -32,7 +32,7 @@ pub fn until(what: &str, mut holds: impl FnMut() -> Result<bool>) -> Result<()> 
     Ok(())
 }
 
-/// Waits up to `longest` until the peers are idle, and other processes use less than `percent_max` of the processors.
+/// Waits up to `longest` until total CPU use is below `percent_max` plus the allowance for idle brokers.
 pub fn processors(percent_max: f64, longest: Duration) {
     let begin = Instant::now();
     let cores = std::thread::available_parallelism().map_or(1.0, |n| n.get() as f64);

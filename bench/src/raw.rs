@@ -1,4 +1,4 @@
-//! Loads of prebuilt requests, for the rows in which a client library would be the limit.
+//! Load generators that send prebuilt requests, for the workloads in which a client library would be the bottleneck.
 
 use std::fs::File;
 use std::time::{Duration, Instant};
@@ -15,7 +15,7 @@ use super::peer::Running;
 pub struct Flood {
     pub partitions: i32,
     pub values: Values,
-    /// The records of a batch.
+    /// The number of records per batch.
     pub records: usize,
     /// About how many batches a request holds, each for another partition.
     pub width: usize,
@@ -41,8 +41,8 @@ pub struct Written {
 impl Flood {
     /// Writes about `bytes` bytes with acks=all, on one connection to each leader.
     ///
-    /// Floor brokers do not replicate: each claims to lead every partition, and so gets all batches from the client. It
-    /// then has as many requests in flight as the leaders of a real cluster have together.
+    /// The baseline ("floor") brokers do not replicate: each claims to lead every partition, so the client sends it all
+    /// batches, with as many requests in flight as the leaders of a real cluster have together.
     pub fn write(self, broker: &Running, topic: &str, bytes: u64) -> Result<Written> {
         let batch = self.values.batch(self.records);
         let rounds = bytes.div_ceil(batch.len() as u64 * self.partitions as u64);

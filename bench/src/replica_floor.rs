@@ -1,7 +1,7 @@
 //! Measures the minimum CPU time that three replicas need to replicate a single record.
 //!
 //! A leader receives the record over TCP and sends it to two followers. All three write it to a file whose blocks are
-//! allocated, and sync. The leader then answers the producer and the readers, who ask again. There is no protocol, no
+//! allocated, and sync. The leader then answers the producer and the readers, who fetch again. There is no protocol, no
 //! checksum and no index. The three servers are threads of the benchmark, and only their CPU time counts.
 
 use std::fs::File;
@@ -19,7 +19,7 @@ use super::everyday::Everyday;
 use super::load::{Latencies, Run};
 use super::peer::Peer;
 
-/// A record of the everyday rows with its batch's header, and a request or response without records.
+/// `RECORD` is as large as a one-record batch of the everyday workloads, `MESSAGE` as a message without records.
 const RECORD: [u8; 1100] = [1; 1100];
 const MESSAGE: [u8; 100] = [1; 100];
 

@@ -1,5 +1,5 @@
-//! Formats the results: for each row, the median and range of the repetitions, and the ratios to the other build,
-//! to Kafka and to the floor.
+//! Formats the results: for each workload ("row") and broker ("peer"), the median and range of the repetitions, and the
+//! ratios to the `--against` build, to Kafka and to the minimal baseline broker ("floor").
 
 use std::fmt::Write;
 
@@ -74,7 +74,7 @@ impl Report {
         out
     }
 
-    /// Returns the table of the rows, without the columns that none of them fills.
+    /// Returns the table of the workloads' results, omitting empty columns.
     fn rows(&self, peers: &[Peer]) -> Table {
         let mut lines = Vec::new();
         for row in ROWS.iter().chain([&FILL]) {

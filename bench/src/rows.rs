@@ -1,7 +1,7 @@
-//! The benchmark's workloads ("rows"), and the peers that each applies to.
+//! The benchmark's workloads ("rows"), and the brokers ("peers") that each runs on.
 //!
-//! The load of the `raw` rows is prebuilt requests, that of the `java` rows comes from Kafka's own tools, that of
-//! the `everyday` rows from franz-go or Kafka's client, and most others run librdkafka.
+//! The `raw` rows send prebuilt requests, the `java` rows run Kafka's own tools, the `everyday` rows use franz-go or
+//! Kafka's client, and most other rows use librdkafka.
 
 use super::batch::{Codec, Values};
 use super::everyday::{Everyday, Library, Mode};
@@ -46,7 +46,7 @@ pub enum Work {
     Flood(Flood),
     /// Reads batches of 1 MB that were just written.
     Read,
-    /// Reads batches of 1 MB that are not in the page cache. The latencies are those of a producer beside the reader.
+    /// Reads batches of 1 MB that are not in the page cache, and measures the latency of a concurrent producer.
     ColdRead,
     /// Many concurrent producers, each of which sends one small record per request.
     Crowd {
@@ -83,8 +83,8 @@ pub struct Row {
 }
 
 impl Row {
-    /// Returns whether the row is run on a peer with `nodes` nodes. The floors have no groups, no transactions, no
-    /// cleaner and no replication. Their fetches of several partitions do not wait, so an everyday reader would spin.
+    /// Returns whether the row is run on a peer with `nodes` nodes. The baseline ("floor") brokers have no groups,
+    /// transactions, cleaner or replication. They answer multi-partition fetches at once, so a reader would spin.
     pub fn suits(&self, peer: Peer, nodes: usize) -> bool {
         match self.work {
             Work::Flood(flood) => nodes == 1 || flood.partitions > 1,

@@ -5,7 +5,7 @@ use anyhow::Result;
 use crate::repo::Repo;
 use crate::tools;
 
-/// Checks our crates as a release build sees them, without the planted faults.
+/// Selects the binary with debug assertions off, as in a release build. That excludes the bugs planted for testing.
 const BINARY: &str = "--package chronik --config profile.dev.debug-assertions=false";
 /// Skips the allocator's C code, which includes a header that only Apple's SDK has.
 const WITHOUT_SDK: &str = "--config target.aarch64-apple-darwin.mimalloc.rustc-link-lib=[]";

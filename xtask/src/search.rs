@@ -10,7 +10,7 @@ use crate::fuzz;
 use crate::repo::Repo;
 use crate::step::{Selection, Step, run_all};
 
-/// `cargo sim` in a build that runs several times faster. A seed produces the same run in both builds.
+/// Like `cargo sim`, but with a build that runs several times faster. A seed produces the same run in both builds.
 const SIMULATOR: &str = "cargo run --profile simulation --package chronik-sim --";
 /// The runs of the model checker that are too long for CI (docs/design/elections.md).
 const ELECTION_BOUNDS: [&str; 5] = [
@@ -105,8 +105,8 @@ fn properties() -> [Step; 2] {
     };
     [
         step("--workspace --exclude chronik-log --exclude chronik-tier", "2000"),
-        // Fewer cases here, because one case cuts the power at every disk operation of a script, or plans a day of
-        // uploads.
+        // These crates get fewer cases, because each case is slow: it simulates a power loss at every disk operation of
+        // a script, or plans a day of uploads.
         step("--package chronik-log --package chronik-tier", "300"),
     ]
 }

@@ -64,7 +64,8 @@ impl Step {
     pub fn at(&self, priority: Priority) -> Self {
         let outer = match priority {
             Priority::Normal => Step::new(self.name, "setpriv --pdeathsig TERM"),
-            // With autogroups, Linux first divides the time among sessions, and each suite has its own (sched(7)).
+            // With autogroups (sched(7)), Linux first divides CPU time among sessions, and each suite has its own. So
+            // `nice` is not enough: the step also gets its own session, with the lowest priority.
             Priority::Lowest => Step::new(self.name, "setpriv --pdeathsig TERM setsid nice -n 19 sh -c")
                 .argument(r#"{ echo 19 >/proc/self/autogroup; } 2>/dev/null; exec "$0" "$@""#),
         };
@@ -185,10 +186,10 @@ impl Selection {
     }
 }
 
-/// Runs the steps in turn, also after one has failed.
+/// Runs the steps in order, and continues after a failure.
 ///
 /// # Errors
-/// Names each step that has failed.
+/// At least one step has failed. The error lists all failed steps.
 pub fn run_all(steps: &[Step], root: &Path) -> Result<()> {
     let failures: Vec<_> =
         steps.iter().filter_map(|step| Some(format!("{:#}", step.run(root).err()?))).collect();

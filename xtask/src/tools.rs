@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 
 use crate::step::Step;
 
-/// Returns the folder that holds the tools, each in a folder that is named after its version.
+/// Returns the cache folder. Each tool has a subfolder that is named after the tool and its version.
 pub fn cache() -> Result<PathBuf> {
     let home = std::env::home_dir().context("there is no HOME to install tools in")?;
     Ok(home.join(".cache/chronik-tools"))

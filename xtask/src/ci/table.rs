@@ -13,7 +13,8 @@ use anyhow::{Context, Result};
 
 use crate::step::Cost;
 
-/// The CPU seconds of each step after a change in the lowest crate, on the machine of docs/design/build.md.
+/// Each step's budget in CPU seconds, for a run after a change in the lowest-level crate. The reference machine is
+/// described in docs/design/build.md.
 const BUDGETS: [(&str, u64); 15] = [
     ("test", 550),
     ("tidy", 30),
@@ -67,7 +68,7 @@ pub fn report(target_dir: &Path, costs: &[(&'static str, Cost)], wall: Duration)
     Ok(())
 }
 
-/// Returns a row for each name that has run. Steps of the same name are added up.
+/// Returns a row for each step that has run. The costs of steps with the same name are summed into one row.
 fn step_rows(costs: &[(&'static str, Cost)]) -> Vec<Row> {
     let mut rows = Vec::new();
     for (name, budget) in BUDGETS {

@@ -1,7 +1,7 @@
 //! Runs jobs in parallel, as many as the processors have spare time for.
 //!
 //! Some suites wait nearly all the time, and others keep several JVMs busy, so no fixed number fits. As with `make -l`,
-//! a further job begins only while the machine has time to spare.
+//! jobs beyond one per core start only while the machine has spare CPU time.
 
 use std::thread::{self, ScopedJoinHandle};
 use std::time::Duration;
@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 const JOBS_PER_CORE_MAX: usize = 4;
-/// Another job starts only if at least `1 / SPARE_SHARE` of the CPU time was spare.
+/// Once there is a job per core, another starts only if at least `1 / SPARE_SHARE` of the CPU time was spare.
 const SPARE_SHARE: u64 = 3;
 /// How many seconds the load is sampled for. A job that has just started needs a few seconds to show its load.
 const WATCH_SECONDS: u32 = 4;

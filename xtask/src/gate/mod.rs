@@ -3,8 +3,8 @@
 //! A step has one or more *units*, such as the seeds of a scenario or one client suite. Each unit's output goes to a
 //! file, and its outcome to [the record](record), so a later run on the same commit resumes where this one stopped.
 //!
-//! The release is built first, and all suites test its binary. They run [side by side](load), and the
-//! simulations beside them at the lowest priority. The tests that assert tight times follow, one suite at a time.
+//! The release is built first, and all suites test its binary. The suites run [in parallel](load), while the
+//! simulations run at the lowest priority. Timing-sensitive tests run last, one suite at a time.
 
 mod load;
 mod record;
@@ -40,7 +40,7 @@ pub struct Options {
     minutes: Option<u64>,
 }
 
-/// The environment variable that names the binary under test. If the user sets it, no release is built for the suites.
+/// The environment variable with the path of the binary under test. If the user sets it, the suites need no release.
 const BINARY: &str = "CHRONIK_BIN";
 const PACKAGE: &str = "package";
 const SHARED: &str = "shared";
@@ -79,11 +79,11 @@ fn units(root: &Path, folder: &Path) -> Result<Vec<Step>> {
 /// Runs the units that have not passed on this commit, and prints the table.
 ///
 /// # Errors
-/// Some unit has still not passed.
+/// At least one unit has failed or has not run yet.
 pub fn run(options: &Options) -> Result<()> {
     let repo = Repo::open()?;
     let folder = std::path::absolute(options.record.clone().unwrap_or(repo.target_dir()?.join("gate")))?;
-    // Say now what the suites may change on this machine. In their log files nobody would see it in time.
+    // Warn up front about what the suites may change on this machine, because their own output goes to log files.
     Step::new("host", "clients/run --announce").run(repo.root())?;
     let all = units(repo.root(), &folder)?;
     let package = all[0].clone();
@@ -123,8 +123,8 @@ pub fn run(options: &Options) -> Result<()> {
 
 struct Run<'a> {
     repo: &'a Repo,
-    /// The state of the checkout when the run began. If it changes while a unit runs, the outcome counts for neither
-    /// state.
+    /// The state of the checkout when the run began. If the checkout changes while a unit runs, the unit's outcome is
+    /// valid for neither the old nor the new state.
     commit: String,
     folder: PathBuf,
     options: &'a Options,
@@ -232,7 +232,7 @@ impl Run<'_> {
     }
 }
 
-/// Names the state of the checkout: the commit, and a hash of uncommitted changes.
+/// Returns an identifier for the state of the checkout: the commit, and a hash of any uncommitted changes.
 fn checkout(repo: &Repo) -> Result<String> {
     let commit = ask(repo, "git rev-parse --short=8 HEAD")?;
     let changes = ask(repo, "git --no-optional-locks status --porcelain")? + &ask(repo, "git diff HEAD")?;

@@ -43,7 +43,7 @@ pub fn append(folder: &Path, outcome: &Outcome) -> Result<()> {
     Ok(open(folder)?.write_all(line.as_bytes())?)
 }
 
-/// Returns the cells of a step's row in the table, given its number of units and the outcomes of those that have one.
+/// Returns the cells of a step's row in the table, given its number of units and the outcomes of its finished units.
 pub fn summary(units: usize, outcomes: &[&Outcome]) -> String {
     let passed = outcomes.iter().filter(|outcome| outcome.passed).count();
     let failed = outcomes.len() - passed;

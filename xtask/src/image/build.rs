@@ -34,7 +34,7 @@ pub struct Binary {
     pub path: PathBuf,
     /// Its content without the symbols.
     pub program: Vec<u8>,
-    /// The content of [`SYMBOLS`]. It is empty on macOS, where `program` keeps them.
+    /// The content of [`SYMBOLS`]. It is empty on macOS, where the symbols stay in `program`.
     pub symbols: Vec<u8>,
 }
 
@@ -45,7 +45,7 @@ impl Binary {
         Ok(listed.split_whitespace().filter(|word| word.starts_with('/')).map(String::from).collect())
     }
 
-    /// Returns `N` of the oldest glibc 2.N that it runs with.
+    /// Returns the minor version of the oldest glibc that the binary runs with.
     pub fn glibc_minor(&self) -> Result<u32> {
         let headers = headers(&self.path)?;
         let versions = headers.split_whitespace().filter_map(|word| word.strip_prefix("GLIBC_2."));

@@ -31,9 +31,9 @@ pub const WRITABLE: &[(&str, (u32, u32, u32))] = &[
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     Plain,
-    /// The image that takes the place of Apache's, Confluent's or Bitnami's, in a compose file or for Testcontainers.
+    /// A drop-in replacement for Apache's, Confluent's or Bitnami's image, in a compose file or for Testcontainers.
     Compat,
-    /// The image that takes the place of Kafka's under Strimzi's operator.
+    /// A drop-in replacement for the Kafka image that Strimzi's operator runs.
     ForStrimzi,
 }
 

@@ -72,14 +72,15 @@ pub fn compat(repo: &Repo, program: Vec<u8>) -> Result<Contents> {
     Ok(contents)
 }
 
-/// Returns the command that lays out what `chronik-compat` adds. Without a directory, it only checks this machine.
+/// Returns the command that installs the extra files of `chronik-compat` into the directory given as its argument.
+/// Without an argument, the command only checks this machine's prerequisites.
 pub fn install(repo: &Repo) -> Command {
     let mut command = Command::new("bash");
     command.arg(repo.root().join("deploy/compat-image/install"));
     command
 }
 
-/// Adds the files and links below `dir`, with their paths from `root` on.
+/// Adds everything below `dir`, with paths relative to `root`.
 fn add_tree(contents: &mut Contents, root: &Path, dir: &Path) -> Result<()> {
     for found in fs::read_dir(dir)? {
         let path = found?.path();
@@ -109,7 +110,7 @@ pub fn for_strimzi(program: Vec<u8>) -> Contents {
     contents
 }
 
-/// Adds these files of this machine, under the same paths.
+/// Copies the libraries at `paths` from this machine to the same paths in the image.
 pub fn add_libraries(contents: &mut Contents, paths: &[String]) -> Result<()> {
     for path in paths {
         let library = fs::read(path).with_context(|| format!("read {path}"))?;

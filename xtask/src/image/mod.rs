@@ -1,8 +1,8 @@
 //! `cargo xtask image`: builds one container image without a container engine.
 //!
 //! It builds the binary, lays out the root file system, and writes an archive that `docker load`, `podman load`
-//! and any OCI tool can read. The output is reproducible. `--compat` builds the variant that takes the place of
-//! Kafka's images, and `--for-strimzi` the one for Strimzi's operator.
+//! and any OCI tool can read. The output is reproducible. `--compat` builds the drop-in replacement for Kafka's images,
+//! and `--for-strimzi` builds the variant for Strimzi's operator.
 
 pub mod archive;
 pub mod build;

@@ -34,7 +34,7 @@ pub fn build(repo: &Repo, parts: &Parts) -> Result<(String, Vec<u8>)> {
     }
     let level = parts.compression.level();
     let tool = Step::new("deb", &format!("dpkg-deb --root-owner-group -Zgzip -z{level} --build in out"));
-    // GitHub renames a file that has a tilde in its name, which `SHA256SUMS` would then miss.
+    // The file name has no tilde. GitHub would rename such a file, and it would no longer match `SHA256SUMS`.
     Ok((format!("chronik_{}_{ARCHITECTURE}.deb", parts.version), pack(&files, tool)?.1))
 }
 

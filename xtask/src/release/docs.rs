@@ -44,7 +44,7 @@ pub fn files(repo: &Repo, chosen: &[&str], folder: &str) -> Result<Files> {
     Ok(files)
 }
 
-/// Replaces each link whose target `is_missing` with its text.
+/// Replaces a Markdown link with its text if `is_missing` returns true for its target.
 fn unlink(text: &str, is_missing: impl Fn(&str) -> bool) -> String {
     let mut parts = text.split("](");
     let mut result = parts.next().unwrap_or_default().to_owned();

@@ -1,7 +1,7 @@
 //! Lists the third-party work in a release, with its licences and their texts.
 //!
-//! The crates are those that the binary's package reaches through ordinary dependencies, on the shipped target. The
-//! texts are the files that come with each crate, also for the C libraries inside it. Equal texts appear once.
+//! The list covers the binary's transitive dependencies on the shipped target, without dev and build dependencies. The
+//! texts come from each crate's licence files, including those of bundled C libraries. Identical texts appear once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
@@ -13,7 +13,7 @@ use anyhow::{Context, Result};
 use super::crates::{Crates, Package};
 use crate::repo::Repo;
 
-/// The start of the list. It names what is shipped without being a Cargo dependency of the binary.
+/// The start of the list. It covers the shipped components that are not Cargo dependencies of the binary.
 const PREFACE: &str = "\
 Chronik is licensed under the Apache License 2.0. It contains the work of others, under the licences below.
 The source of each crate is on crates.io.

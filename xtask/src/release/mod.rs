@@ -53,7 +53,7 @@ pub struct Options {
     uncompressed: bool,
 }
 
-/// Files by path: whether they can be executed, and their content.
+/// Maps each file's path to whether the file is executable, and to its content.
 type Files = BTreeMap<String, (bool, Vec<u8>)>;
 
 /// What goes into the packages.
@@ -115,7 +115,7 @@ pub fn run(options: &Options) -> Result<()> {
     folder.write("SHA256SUMS", checksums.as_bytes())
 }
 
-/// Writes the files for production, which runs on Linux only.
+/// Writes the files for production deployments, which are supported on Linux only.
 fn write_linux_files(repo: &Repo, parts: Parts, folder: &mut Folder) -> Result<()> {
     let (name, deb) = deb::build(repo, &parts)?;
     folder.write(&name, &deb)?;

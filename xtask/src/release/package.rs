@@ -1,5 +1,5 @@
-//! `cargo xtask package`: writes the test libraries that carry the binary, without the rest of a release and the tools
-//! that it needs.
+//! `cargo xtask package`: builds only the test libraries that bundle the binary (jar, npm package, wheel). It does not
+//! need the other tools that a full release requires.
 
 use std::collections::BTreeMap;
 use std::fs;

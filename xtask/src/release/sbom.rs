@@ -18,7 +18,7 @@ const SCRIPTS: [[&str; 4]; 2] =
 /// Returns the document for the binary `program`.
 ///
 /// # Errors
-/// A crate names no licence, or a script no version.
+/// A crate declares no licence, or a script's version cannot be found.
 pub fn build(repo: &Repo, crates: &Crates, program: &[u8]) -> Result<Vec<u8>> {
     let scripts = SCRIPTS.into_iter().map(|row| script(repo, row)).collect::<Result<Vec<_>>>()?;
     let mut components = scripts.clone();

@@ -64,7 +64,7 @@ fn rows(page: &str) -> Vec<Row<'_>> {
     rows
 }
 
-/// Returns the crates that an entry of a row stands for. `storage/` stands for those of that folder in earlier rows.
+/// Expands an entry of a row into crate names. A folder, such as `storage/`, means all its crates in earlier rows.
 fn expand<'a>(entry: &'a str, above: &[Row<'a>]) -> Vec<&'a str> {
     if entry.ends_with('/') {
         above.iter().filter(|row| row.folder.starts_with(entry)).map(|row| row.name).collect()

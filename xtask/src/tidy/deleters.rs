@@ -1,8 +1,8 @@
-//! Users' data is deleted only with a permit (docs/design/deleting.md).
+//! Checks that users' data is deleted only with a `Permit` (docs/design/deleting.md).
 //!
-//! The functions that delete data take a permit, so the compiler checks their callers. This rule prevents bypassing
-//! them. It restricts the low-level operations that they use, and the values from which a permit could be created
-//! without the metadata.
+//! The functions that delete data take a permit, so the compiler checks their callers. This rule keeps code from
+//! bypassing those functions. It limits which files may call the low-level delete operations, and which files may use
+//! the constructors that could create a permit without consulting the metadata.
 
 use anyhow::Result;
 

@@ -1,6 +1,6 @@
 //! Checks that every Markdown page outside test fixtures is reachable by links from README.md, and that the pages in
-//! docs/ are in the site's navigation. No link to a file or a heading is broken, and neither is the path of a page that
-//! code or an alert names. Users' pages do not send their readers to the test suites, which no release contains.
+//! docs/ are in the site's navigation. It also reports broken links to files and headings, including page paths in code
+//! and alerts. Pages for users must not mention `clients/run`, because releases do not contain the test suites.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -123,7 +123,7 @@ fn links(text: &str) -> Vec<(usize, String)> {
     found
 }
 
-/// Returns the path and the anchor of each page in docs/ that a line of code names.
+/// Returns the path and the anchor of each page in docs/ that a line of code mentions.
 fn named_pages(line: &str) -> impl Iterator<Item = (&str, &str)> {
     let ends_path = |letter: char| !letter.is_alphanumeric() && !"/.#-_".contains(letter);
     let paths = line.match_indices("docs/").filter_map(move |(at, _)| line[at..].split(ends_path).next());

@@ -1,8 +1,8 @@
-//! Every package resolves third-party crates with the same features as the whole workspace.
+//! Checks that every package resolves third-party crates with the same features as the whole workspace.
 //!
-//! Otherwise `cargo test -p NAME` compiles a second variant of that crate and of every library above it.
+//! Otherwise `cargo test -p NAME` compiles a second variant of the third-party crate and of all its dependents.
 //! `crates/base/workspace-hack` asks for the union of the features, and every package depends on it. `cargo-hakari`
-//! generates that crate. This rule detects that it is stale without needing the tool.
+//! generates `workspace-hack`. This rule detects a stale `workspace-hack` without running `cargo-hakari`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;

@@ -11,8 +11,7 @@ use super::Finding;
 use super::source::Source;
 use crate::repo::Repo;
 
-/// The files that may name `Node` in the broker's crate: its own folder, and the crate's root, which exports
-/// it.
+/// The files of the broker's crate that may use `Node`: the `node` module, and the crate root, which exports it.
 const START_UP: [&str; 2] = ["crates/node/broker/src/node/", "crates/node/broker/src/lib.rs"];
 
 /// The folder with one module for each command.
@@ -64,7 +63,7 @@ pub fn check(repo: &Repo) -> Result<Vec<Finding>> {
     Ok(findings)
 }
 
-/// Finds commands that import another. A command is a module whose `Arguments` the command line names.
+/// Finds modules that import another command's module. A command is a module whose `Arguments` are in `COMMAND_LINE`.
 fn check_commands(repo: &Repo) -> Result<Vec<Finding>> {
     let mut findings = Vec::new();
     for file in repo.files_ending(".rs").filter(|file| *file != COMMAND_LINE) {

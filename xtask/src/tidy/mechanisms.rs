@@ -1,5 +1,5 @@
-//! One mechanism for each job: only the client builds requests for records, only `Backoff` doubles a pause, and ordered
-//! maps are those of `chronik_types`.
+//! Checks that shared mechanisms are not reimplemented: only the client builds Fetch, Produce and ListOffsets requests,
+//! only `Backoff` implements exponential backoff, and ordered maps come from `chronik_types`.
 //!
 //! The quorum and the replica fetcher are exempt, because they have their own protocols. So is a mirror: it fetches
 //! like a replica, and forwards a batch once, leaving retries to the producer. The simulation, its operator, the

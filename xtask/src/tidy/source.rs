@@ -27,7 +27,7 @@ enum Part {
 }
 
 impl Source {
-    /// Reads and splits a file, once for all rules.
+    /// Reads and splits a file. The result is cached, so that all rules share it.
     pub fn of(repo: &Repo, file: &str) -> Result<Rc<Source>> {
         thread_local! {
             static KNOWN: RefCell<BTreeMap<String, Rc<Source>>> = RefCell::default();
@@ -60,12 +60,12 @@ impl Source {
     }
 }
 
-/// Whether a file has only tests, by its name.
+/// Whether a file contains only tests or benchmarks, judging by its path.
 pub fn is_test_file(file: &str) -> bool {
     file.contains("/tests/") || file.contains("/benches/") || file.ends_with("tests.rs")
 }
 
-/// Returns what precedes the module of tests at the end of a file.
+/// Returns the text up to the `tests` module at the end of a file.
 pub fn without_tests(text: &str) -> &str {
     text.find("\n#[cfg(test)]\nmod tests {").map_or(text, |at| &text[..at])
 }

@@ -1,8 +1,9 @@
-//! Bans ignored tests, unfinished code, unbiased `select!` in a node, and addresses as numbers.
+//! Bans ignored tests, unfinished code, unbiased `select!` in a node, pointers cast to integers, and two unclear
+//! idioms: `let (a, b) = (x, y);` and `.filter(|_| ..)`.
 //!
 //! In the simulation, a node runs on a seeded executor. An unbiased `select!` picks a ready branch at random, so the
-//! seed would no longer determine the run. The same is true of an address that outlives its value, because the
-//! allocator decides whether the next value gets that address.
+//! seed would no longer determine the run. An address that is kept after its value is freed has the same effect,
+//! because the allocator decides whether a later value reuses that address.
 
 use anyhow::Result;
 
@@ -18,7 +19,7 @@ const BANNED: &[(&str, &str)] = &[
 
 /// The folders of `crates/` whose async code runs in the simulation.
 const SIMULATED: [&str; 3] = ["cluster", "services", "node/broker"];
-/// The files that keep an address as a number. Each says why no other value can take that address meanwhile.
+/// The files that may keep an address as an integer. Each explains why the address cannot be reused while it is kept.
 const ADDRESS_KEEPERS: [&str; 3] = [
     "crates/cluster/broker-core/src/coordinators/writes.rs",
     "crates/services/registry/src/validation.rs",
@@ -38,7 +39,7 @@ pub fn check(repo: &Repo) -> Result<Vec<Finding>> {
             let remedy = "write one binding a line";
             findings.push(Finding::new(file, line_of(&code, at), "`let (a, b) = (x, y);`", remedy));
         }
-        // The simulator draws at random for each element.
+        // The testing crates are exempt: the simulator uses `.filter(|_| ..)` to make a random choice for each element.
         if !file.starts_with("crates/testing/") {
             for (at, _) in without_tests(&code).match_indices(".filter(|_|") {
                 let remedy = "the condition does not depend on the value: write an `if`";
@@ -68,7 +69,7 @@ fn binds_tuple(code: &str) -> bool {
     value.and_then(after_tuple).is_some_and(|rest| rest.starts_with(';'))
 }
 
-/// Returns what follows the tuple that `code` begins with, if it does.
+/// Returns the text after the tuple at the start of `code`, or `None` if `code` does not start with a tuple.
 fn after_tuple(code: &str) -> Option<&str> {
     let code = code.trim_start().strip_prefix('(')?;
     let mut depth = 0;

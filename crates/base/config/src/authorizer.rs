@@ -21,7 +21,7 @@ pub struct AuthorizerConfig {
     pub early_listeners: Vec<Arc<str>>,
     /// `chronik.registry.topic`, if the node has a registry.
     pub schemas_topic: Option<Arc<str>>,
-    /// Whether `chronik.registry.forward.urls` names another schema registry, which may still be writing
+    /// Whether `chronik.registry.forward.urls` points to another schema registry, which may still be writing
     /// `schemas_topic`.
     pub has_other_registry: bool,
 }

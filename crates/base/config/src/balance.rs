@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::setting::{Reader, key, settings};
 use super::{Layers, Lookup, matches_pattern};
 
-/// The topic setting that names a rack for the topic's leaders.
+/// The topic setting for the preferred rack of the topic's leaders.
 pub const LEADER_RACK: &str = "chronik.leader.rack";
 
 /// Returns the rack that a topic's overrides prefer for its leaders.

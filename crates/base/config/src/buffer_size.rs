@@ -28,7 +28,7 @@ impl Setting for BufferSize {
 }
 
 impl NetworkConfig {
-    /// Returns the keys that fix the size of a socket buffer, with their values.
+    /// Returns the socket buffer keys that are set to a fixed size, with their values.
     pub fn fixed_buffers(&self) -> Vec<(String, u64)> {
         let sizes = [
             ("socket.send.buffer.bytes", self.send_buffer),

@@ -39,8 +39,8 @@ pub fn check_values(layers: &Layers<'_>) -> Result<(), ConfigError> {
     violations(layers).next().map_or(Ok(()), Err)
 }
 
-/// Returns an error for each rule that is violated. Rules about keys that can change at run time are separate, so that
-/// an old violation does not hide a new one.
+/// Returns an error for each rule that is violated. A rule reports only its first violation, so dynamic keys are split
+/// over several rules: an old violation then does not hide a new one.
 pub(super) fn violations<'a>(layers: &'a Layers<'_>) -> impl Iterator<Item = ConfigError> + 'a {
     let rules = [
         check_retention,

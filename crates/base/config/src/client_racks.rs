@@ -45,7 +45,7 @@ impl ClientRacks {
         Ok(ClientRacks(racks))
     }
 
-    /// Returns the rack of an address, if a network has it.
+    /// Returns the rack of an address, or `None` if no network contains the address.
     pub fn of(&self, address: IpAddr) -> Option<&Arc<str>> {
         self.0.iter().find(|(network, _)| network.contains(address)).map(|(_, rack)| rack)
     }

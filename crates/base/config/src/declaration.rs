@@ -5,7 +5,7 @@ use std::fmt::{self, Display};
 const PRIMITIVES: [&str; 10] =
     ["boolean", "int", "long", "float", "double", "string", "binary", "date", "timestamp", "timestamptz"];
 /// The columns for a record's key and headers. A closed table, which stores only its declared columns, fills these two
-/// only if the declaration names them, without a type.
+/// only if the declaration lists them. They are listed without a type.
 const KEY: &str = "_kafka_key";
 const HEADERS: &str = "_kafka_headers";
 
@@ -57,8 +57,7 @@ impl Declaration {
         Ok(declaration)
     }
 
-    /// Whether a table that stores only these columns may store the field at `path`, an entry of
-    /// `chronik.table.exclude`.
+    /// Whether the field at `path` (an entry of `chronik.table.exclude`) could end up in one of the declared columns.
     pub(crate) fn may_store(&self, path: &str) -> bool {
         fn leads(ty: &ColumnType, path: &str, is_on_path: bool) -> bool {
             let plain = |name: &str| name.to_lowercase().replace(|letter| !is_plain(letter), "_");
@@ -70,7 +69,7 @@ impl Declaration {
                     let mut steps = path.match_indices('.').map(|(at, _)| (&path[..at], &path[at + 1..]));
                     plain(name) == plain(path)
                         || steps.any(|(first, rest)| plain(first) == plain(name) && leads(ty, rest, true))
-                        // A path need not name the branch of a union.
+                        // A path may omit the branch of a union, so also match it one level down.
                         || !matches!(ty, ColumnType::Primitive(_)) && leads(ty, path, is_on_path)
                 }),
             }

@@ -53,7 +53,7 @@ pub struct Described {
     /// The source of the effective value.
     pub source: Source,
     /// Whether changing the key needs a restart. As in Kafka, always true for a key with a listener prefix. Also true
-    /// for the topic keys that Kafka lacks, because MirrorMaker copies all others to the target cluster.
+    /// for Chronik's own topic keys, so that MirrorMaker, which skips read-only keys, does not copy them.
     pub read_only: bool,
     /// Every source that has a value, in order of precedence.
     pub synonyms: Vec<Synonym>,
@@ -82,7 +82,7 @@ pub fn describe_new_topic(overrides: &dyn Lookup, layers: &Layers<'_>) -> Vec<De
         .collect()
 }
 
-/// Describes the configuration of a group. The keys that Kafka lacks are listed only if they are set or asked for.
+/// Describes the configuration of a group. Chronik's own keys are listed only if they are set or asked for.
 pub fn describe_group(overrides: &dyn Lookup, layers: &Layers<'_>, names: Option<&[&str]>) -> Vec<Described> {
     selected(Scope::Group, overrides, names)
         .map(|key| {

@@ -1,5 +1,5 @@
-//! Grants. Schedules, tables and dead-letter queues make the brokers copy records. A grant stores the principal who
-//! switched the feature on, in whose name the brokers do so.
+//! Grants. For schedules, tables and dead-letter queues, the brokers copy records on behalf of the principal who
+//! enabled the feature (the owner). A grant stores that principal.
 //!
 //! A grant is stored among the settings of its topic or group, in the same batch as the setting that it is for. Clients
 //! can neither see nor set it.
@@ -33,7 +33,7 @@ impl GrantKind {
         }
     }
 
-    /// Returns the key whose setter becomes the owner.
+    /// Returns the key that enables the feature. The principal who sets it becomes the owner.
     pub fn setting(self) -> &'static str {
         match self {
             GrantKind::Schedule => crate::Schedule::TARGET,
@@ -48,7 +48,7 @@ impl GrantKind {
 pub struct Grant {
     /// Such as `User:alice`.
     pub principal: String,
-    /// The address from which the owner's request came, for ACLs that name hosts.
+    /// The address from which the owner's request came, for ACLs that are restricted to a host.
     pub address: IpAddr,
     /// Whether the owner needs the Read permission on the topic. False if the owner had only Create, and gave the
     /// setting when creating the topic.

@@ -48,7 +48,7 @@ impl GroupReader<'_> {
         self.text(key).is_some_and(|text| text.trim().eq_ignore_ascii_case(word))
     }
 
-    /// Reads a number that no broker's key bounds, or its default.
+    /// Reads a numeric key that has no broker-level bounds. Returns the key's default if it is unset.
     pub(crate) fn number(&self, key: Known) -> f64 {
         match self.text(key).and_then(|text| key.row.parse_stored(&text)).or_else(|| key.row.default_value())
         {

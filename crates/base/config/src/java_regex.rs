@@ -1,8 +1,8 @@
 //! Translates a pattern of `java.util.regex` into one of the `regex` crate that matches and captures the same text.
 //!
-//! Both accept many of the same patterns with other meanings: `\w` is ASCII only in Java, `a++` is possessive, `[a--b]`
-//! is a range. So every construct is rewritten, and what has no exact equivalent is an error. The translation is exact
-//! only on texts that [`Translation::applies_to`] accepts.
+//! Many patterns are valid in both but differ in meaning: in Java, `\w` is ASCII only, `a++` is possessive, and
+//! `[a--b]` is a range. So every construct is rewritten, and one without an exact equivalent is an error. The
+//! translation is exact only on texts that [`Translation::applies_to`] accepts.
 
 use std::fmt::Write;
 
@@ -44,7 +44,7 @@ impl Translation {
     /// Translates a Java pattern.
     ///
     /// # Errors
-    /// Names the construct that is invalid or has no equivalent.
+    /// A construct is invalid or has no equivalent. The message says which.
     pub fn of(java: &str) -> Result<Translation, String> {
         let mut parser = Parser { rest: &unquote(java), ignores_case: false, folds_unlike_java: false };
         let pattern = parser.alternatives(0)?;

@@ -201,7 +201,7 @@ pub enum Support {
     /// The key is accepted but has no effect, because Chronik lacks the mechanism that it tunes. The string explains
     /// why.
     NoMeaning(&'static str),
-    /// The key needs an unimplemented feature, which the string names. A non-default value causes a warning in a file,
+    /// The key needs the unimplemented feature given by the string. A non-default value causes a warning in a file,
     /// and is rejected as a dynamic change.
     NotYet(&'static str),
     /// Like [`Support::NotYet`], but running without the feature would be unsafe, so a non-default value is an error in

@@ -63,8 +63,8 @@ impl Layers<'_> {
         Layers { broker: &NoOverrides, cluster: &NoOverrides, file: &NoOverrides }
     }
 
-    /// The value that is set for a broker key, the most specific layer first. A dynamic value that is out of range
-    /// counts as the nearest valid one, and any other text that does not parse as absent.
+    /// Returns the value of a broker key from the most specific layer that sets it. A dynamic value that is out of
+    /// range is clamped. Any other invalid value is ignored.
     pub(super) fn set(&self, name: &str) -> Option<Value> {
         let key = find(Scope::Broker, name)?;
         let stored =

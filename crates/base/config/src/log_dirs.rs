@@ -7,7 +7,7 @@ use crate::quota::{QuotaWindows, quota_windows};
 use crate::setting::{Reader, key, settings};
 use crate::{ConfigError, Layers};
 
-/// The entry of `cordoned.log.dirs` that stands for all directories.
+/// The wildcard in `cordoned.log.dirs` that matches all directories.
 const ALL: &str = "*";
 
 settings! { Reader, Broker;
@@ -23,7 +23,7 @@ settings! { Reader, Broker;
     }
 }
 
-/// Resolves a relative path against the working directory. Clients name log directories by their absolute paths.
+/// Resolves a relative path against the working directory, because clients identify log directories by absolute path.
 pub(crate) fn absolute(path: &str) -> PathBuf {
     let path = Path::new(path);
     if path.is_absolute() {

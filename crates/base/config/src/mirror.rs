@@ -25,7 +25,7 @@ settings! { Reader, Broker;
         pub servers: Vec<String> = "chronik.mirror.NAME.bootstrap.servers",
         /// A secret: the text of a client's properties file.
         pub client: String = "chronik.mirror.NAME.client",
-        /// The source's cluster id, which the controller stores with the first topic.
+        /// The source's cluster id. The controller stores it when the mirror gets its first topic.
         pub cluster_id: Option<Arc<str>> = sources.0.get(name).map(|id| id.as_str().into()),
         /// Name patterns of the topics to mirror; see [`matches_pattern`].
         pub topics: Vec<String> = "chronik.mirror.NAME.topics",
@@ -145,8 +145,8 @@ impl MirrorConfig {
         key.starts_with("chronik.mirror")
     }
 
-    /// Whether a topic keeps its records from before a failback. After a failback the source is a former copy, which
-    /// may never have had all of those records.
+    /// Whether a topic keeps its records from before a failback (a reversal of the mirroring direction). The new source
+    /// used to be the copy, so it may never have had all of those records.
     pub fn keeps_history(&self, topic: &MirroredTopic) -> bool {
         topic.failback.is_some() && !self.follows_deletions
     }
@@ -165,7 +165,7 @@ impl MirrorConfig {
         ["retention.bytes", "retention.ms"].into_iter().filter_map(|key| self.topic_settings.get(key))
     }
 
-    /// Checks a value for a broker's key beyond its type, if the key is a mirror's.
+    /// Validates the mirror's name and the value, if `key` is a mirror setting. The type is checked elsewhere.
     pub(crate) fn check(key: &str, value: &str) -> Result<(), ConfigError> {
         let Some((name, setting)) = MirrorConfig::split(key) else { return Ok(()) };
         let refuse = |why: String| Err(ConfigError::Conflict(format!("{key}: {why}")));

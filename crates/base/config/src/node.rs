@@ -77,11 +77,11 @@ settings! { FileReader, Broker;
         pub table_catalog: Option<crate::CatalogConfig> = crate::CatalogConfig::resolve(read)?,
         /// `None` disables authorization.
         pub authorizer: Option<AuthorizerConfig> = AuthorizerConfig::resolve(read.0)?,
-        /// The only folder whose files the client settings of a mirror may name.
+        /// A mirror's client settings may only refer to files in this directory.
         pub mirror_secrets_dir: Option<PathBuf> = read.get::<Option<Arc<str>>>(key!("chronik.mirrors.secrets.dir"))?
             .filter(|dir| !dir.is_empty())
             .map(|dir| absolute(&dir)),
-        /// Patterns for the hosts, besides MSK's, at which a mirror may log in with this node's AWS credentials.
+        /// Patterns for the hosts, besides Amazon MSK's, at which a mirror may log in with this node's AWS credentials.
         pub mirror_aws_hosts: Vec<Arc<str>> = "chronik.mirrors.aws.hosts",
         pub feeds_changes: bool = "chronik.change.feed.enable",
         pub journal_bytes: usize = "chronik.journal.bytes",
@@ -113,7 +113,7 @@ impl NodeConfig {
         self.is_controller && self.quorum.voters.len().max(self.quorum.bootstrap_servers.len()) <= 1
     }
 
-    /// Returns the broker's listener that `chronik.console.tls.listener` names, if that has TLS.
+    /// Returns the broker listener that is specified by `chronik.console.tls.listener`, provided that it uses TLS.
     pub fn console_tls_endpoint(&self) -> Option<&crate::Endpoint> {
         let name = self.console_tls_listener.as_ref()?;
         self.listeners
@@ -122,8 +122,8 @@ impl NodeConfig {
             .find(|own| own.listener.eq_ignore_ascii_case(name) && own.protocol.has_tls())
     }
 
-    /// Returns whether the value of an HTTP `Host` header names this node. A page of another site can point its own
-    /// name at the node (DNS rebinding), but cannot change that header.
+    /// Returns whether an HTTP `Host` header is an IP address or one of this node's names. This stops DNS rebinding:
+    /// another site can point its own name at the node, but the browser then sends that name in the header.
     pub fn is_own_host(&self, host: &str) -> bool {
         let name = match host.strip_prefix('[') {
             Some(rest) => rest.split(']').next().unwrap_or_default(),

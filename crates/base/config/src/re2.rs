@@ -93,7 +93,7 @@ impl Pattern {
     /// Whether the text matches.
     ///
     /// # Errors
-    /// The texts so far have needed too many states.
+    /// `TooComplex` if the DFA's state cache, which all calls share, is full.
     pub fn is_match(&mut self, text: &str) -> Result<bool, PatternError> {
         let found = self
             .dfa

@@ -28,7 +28,7 @@ settings! { FileReader, Broker;
         pub has_mutable_modes: bool = "chronik.registry.mode.mutability",
         pub topic_bytes_max: u64 = "chronik.registry.max.bytes.per.topic",
         pub group: Arc<str> = "chronik.registry.group.id",
-        /// Each in the form of [`RegistryConfig::base_url`].
+        /// The URLs of the other registry, normalized by [`RegistryConfig::base_url`].
         pub forward_urls: Vec<String> = read.each(key!(FORWARD_URLS), forward_url)?,
         pub forward_authorization: Option<Secret> =
             read.0.get(key!("chronik.registry.forward.authorization").name).map(Secret::new),

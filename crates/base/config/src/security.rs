@@ -92,7 +92,7 @@ settings! { ListenerReader, Broker;
         pub protocols: Vec<Arc<str>> = "ssl.enabled.protocols",
         /// Empty enables all.
         pub cipher_suites: Vec<Arc<str>> = "ssl.cipher.suites",
-        /// Whether a server's certificate must name its host.
+        /// Whether a server's certificate must match its host name.
         pub verifies_hostname: bool = !read.get::<String>(key!("ssl.endpoint.identification.algorithm")).is_empty(),
         pub mapping_rules: Arc<str> = "ssl.principal.mapping.rules",
         /// Whether a reloaded certificate may have a different distinguished name.
@@ -120,7 +120,7 @@ settings! { ListenerReader, Broker;
         pub allows_any_issuer: bool = "sasl.oauthbearer.allow.unverified.issuer",
         /// If `audiences` is empty, signed tokens for any audience are accepted.
         pub allows_any_audience: bool = "sasl.oauthbearer.allow.unverified.audience",
-        /// Whether the settings name one of Kafka's validator classes that verify signatures.
+        /// Whether the settings select one of Kafka's validator classes that verify signatures.
         pub requires_signature: bool = read
             .get::<String>(key!("sasl.server.callback.handler.class"))
             .ends_with(".OAuthBearerValidatorCallbackHandler")
@@ -140,7 +140,7 @@ settings! { ListenerReader, Broker;
         pub url: Option<Arc<str>> = "sasl.oauthbearer.token.endpoint.url",
         pub client_id: Option<Arc<str>> = "sasl.oauthbearer.client.credentials.client.id",
         pub client_secret: Option<Secret> = "sasl.oauthbearer.client.credentials.client.secret",
-        /// Whether id and secret are URL-encoded. Only clients have this key, so the table does not.
+        /// Whether id and secret are URL-encoded. This is a client setting, so it is not in the key table.
         pub encodes_credentials: bool = read.layers.file.get("sasl.oauthbearer.header.urlencode")
             .is_some_and(|text| text.eq_ignore_ascii_case("true")),
         pub scope: Option<Arc<str>> = "sasl.oauthbearer.scope",
@@ -342,7 +342,7 @@ impl ListenerReader<'_> {
     }
 
     /// Returns the value under the most specific prefix, or else the unprefixed value or the default. `None` is Kafka's
-    /// null. A list loses its empty elements.
+    /// null. Empty elements are removed from a list.
     fn value(&self, name: &str) -> Option<Value> {
         let own = self.prefixes.iter().rev().find_map(|prefix| self.layers.set(&format!("{prefix}{name}")));
         let mut value =

@@ -44,7 +44,7 @@ macro_rules! settings {
     )*};
 }
 
-/// Returns a [`Known`] key: a broker's, unless a scope comes first.
+/// Looks up a [`Known`] key at compile time. The scope is an optional first argument, and defaults to `Broker`.
 macro_rules! key {
     ($name:expr) => {
         $crate::setting::key!(Broker, $name)
@@ -68,7 +68,7 @@ pub(crate) struct Known {
 }
 
 impl Known {
-    /// Panics unless the table has this key, with one of `kinds` if there are any.
+    /// Panics if the key is not in the table, or if its type is not among `kinds`. Empty `kinds` allow any type.
     pub(crate) const fn new(scope: Scope, name: &'static str, mut kinds: &[Kind]) -> Known {
         let row = row(scope, name);
         let kind = row.kind as u8;

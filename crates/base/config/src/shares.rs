@@ -8,7 +8,7 @@ use super::Layers;
 use super::group_overrides::{Bounded, GroupReader, bounded};
 use super::setting::{Reader, key, settings};
 
-/// The group key that names the dead-letter topic.
+/// The group setting that holds the name of the dead-letter topic.
 pub(super) const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 
 settings! { Reader, Broker;
@@ -84,7 +84,7 @@ settings! { GroupReader, Group;
     }
 }
 
-/// The pauses between the attempts of a record: `chronik.share.retry.backoff.*`.
+/// The backoff between the delivery attempts of a record: `chronik.share.retry.backoff.*`.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct RetryBackoff {
     pub first: Duration,
@@ -95,7 +95,7 @@ pub struct RetryBackoff {
 }
 
 impl ShareGroupConfig {
-    /// Whether a group key is one of those that Kafka lacks.
+    /// Whether a group key is specific to Chronik.
     pub fn is_own_key(key: &str) -> bool {
         key.starts_with("chronik.share.")
     }
@@ -139,8 +139,8 @@ impl ShareConfig {
         "group.share.max.record.lock.duration.ms",
     ];
 
-    /// Returns the effective settings of a group. `get` returns the group's own value of a key. A number outside of
-    /// the broker's bounds counts as the nearest bound, and an invalid value as unset.
+    /// Returns the effective settings of a group. `get` returns the group's own value of a key. Numbers are clamped to
+    /// the broker's bounds, and invalid values are ignored.
     pub fn of_group(&self, get: impl Fn(&str) -> Option<Name>) -> ShareGroupConfig {
         ShareGroupConfig::read(&GroupReader(&get), self)
     }

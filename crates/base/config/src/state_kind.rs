@@ -21,7 +21,7 @@ pub enum StateKind {
     /// The Iceberg table of a topic.
     Table,
     TransactionalId,
-    /// ACLs, with the declared members of the groups of users that they name.
+    /// ACLs, including the declared members of the user groups that they refer to.
     Acl,
     /// SCRAM credentials.
     User,
@@ -33,13 +33,13 @@ pub enum StateKind {
     BrokerSetting,
 }
 
-/// A word that names no [`StateKind`].
+/// The error for a string that is not the name of a [`StateKind`].
 #[derive(Debug, thiserror::Error)]
 #[error("{0} is not one of {kinds}", kinds = StateKind::ALL.map(|(_, word)| word).join(", "))]
 pub struct UnknownKind(String);
 
 impl StateKind {
-    /// Every kind, with its word.
+    /// Every kind, with its name.
     pub const ALL: [(StateKind, &str); 14] = [
         (StateKind::Topic, "topic"),
         (StateKind::Records, "records"),

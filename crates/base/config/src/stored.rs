@@ -49,7 +49,7 @@ pub trait Stored: Sized {
     /// Returns `None` if a field is malformed, or a required one is missing.
     fn read(fields: &Fields<'_>) -> Option<Self>;
 
-    /// Reads a value that does not begin with [`Self::VERSION`], if an earlier release has written such values.
+    /// Decodes a value in the format of an earlier release. Called if the value's version is not [`Self::VERSION`].
     fn read_earlier(_value: &str) -> Option<Self> {
         None
     }
@@ -76,7 +76,7 @@ pub trait Stored: Sized {
     }
 }
 
-/// The fields of a value. An optional field may be missing, and a list repeats its name.
+/// The name-value pairs of a stored value. An optional field may be missing, and a list has one pair per element.
 pub struct Fields<'a>(Vec<(Cow<'a, str>, Cow<'a, str>)>);
 
 impl Fields<'_> {
@@ -107,7 +107,7 @@ pub struct MirroredTopic {
     pub from: Option<Millis>,
     /// Whether copying began at a timestamp, so that the topic may lack the source's older records.
     pub began_late: bool,
-    /// When the topic last became read-only or writable. A copy that began with records of unknown age has 0.
+    /// When the topic last became read-only or writable, or 0 for a copy that began with records of unknown age.
     pub since: Millis,
     /// When a failback turned the topic into a copy. Offsets that were committed before then follow the source again.
     pub failback: Option<Millis>,
@@ -120,7 +120,7 @@ pub struct MirroredTopic {
     /// 0, so that Kafka's brokers refuse writes too.
     pub max_message_bytes: Option<u32>,
     /// The source topic's settings, if the source reveals them. This topic's settings may differ. A failed cut-over
-    /// restores the first two at the source.
+    /// restores `max.message.bytes` and `compression.type` at the source.
     pub source_max_message_bytes: Option<u32>,
     pub source_compression_type: Option<Arc<str>>,
     pub source_delete_retention_ms: Option<i64>,
@@ -146,7 +146,7 @@ impl MirroredTopic {
         }
     }
 
-    /// Changes the topic's settings to what they would be without its mirror.
+    /// If the topic is read-only, replaces `max.message.bytes` in `settings` with the saved value.
     pub fn restore_limit(&self, settings: &mut SortedMap<String, String>) {
         const LIMIT: &str = "max.message.bytes";
         if self.state.is_read_only() {
@@ -219,7 +219,7 @@ impl CopiedSettings {
             .unwrap_or_else(|| CopiedSettings { mirror: mirror.to_owned(), values: SortedMap::new() })
     }
 
-    /// Returns the keys that have changed at the source and not here, with their new values. A group follows only the
+    /// Returns the keys that changed at the source but not locally, with their new values. A group follows only the
     /// first mirror that has given it a setting.
     pub fn due(
         mirror: &str,
@@ -295,7 +295,7 @@ impl Stored for MirrorSources {
 pub struct DeletedCopies(Vec<String>);
 
 impl DeletedCopies {
-    /// The oldest entries are dropped to keep the value within what a setting may have.
+    /// The oldest entries are dropped beyond this size, so that the encoded value fits in a setting.
     const BYTES_MAX: usize = 32_000;
 
     /// A topic is identified by its id at the source, or by its name if the source has no ids.
@@ -407,13 +407,13 @@ impl Stored for RecalledTopics {
     }
 }
 
-/// Marks a topic that has been compacted at some time, with one cluster-wide key per topic. No other state tells this
+/// Marks a topic that has been compacted at some time, with one cluster-wide key per topic. No other state records this
 /// for all replicas and the object store together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PastCompaction;
 
 impl PastCompaction {
-    /// Stands for every topic, once compaction has been the brokers' default.
+    /// The wildcard that marks all topics. It is stored if compaction has ever been the brokers' default policy.
     pub const ANY_TOPIC: &str = "*";
 
     pub fn key(topic: &str) -> String {
@@ -438,7 +438,7 @@ impl Stored for PastCompaction {
     }
 }
 
-/// The groups that an identity provider has named in a user's token.
+/// The groups that an identity provider has listed in a user's token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupsClaim {
     /// When the token was issued.
@@ -453,9 +453,8 @@ pub struct UserGroups {
     pub declared: SortedSet<String>,
     /// Former groups of a deleted user, of which only the DENY entries still apply.
     pub denied_only: SortedSet<String>,
-    /// The groups in the user's newest OAuth token. They apply when no such token is available: to the user's
-    /// delegation tokens, and to background work in the user's name. The field is `None` until the user owns a
-    /// delegation token or such work.
+    /// The groups in the user's newest OAuth token. They apply to the user's delegation tokens and to background work
+    /// on the user's behalf, since neither comes with an OAuth token. `None` until the user owns one of the two.
     pub claim: Option<GroupsClaim>,
 }
 

@@ -1,7 +1,7 @@
 //! Which broker keys are the defaults of a topic or group key, and which broker keys mean the same in other
 //! units.
 //!
-//! Kafka's `ServerTopicConfigSynonyms`, `GroupConfig.ALL_GROUP_CONFIG_SYNONYMS` and
+//! Follows Kafka's `ServerTopicConfigSynonyms`, `GroupConfig.ALL_GROUP_CONFIG_SYNONYMS` and
 //! `DynamicBrokerConfig.brokerConfigSynonyms`. A chain is in order of precedence: the first key that is set wins,
 //! and the default is that of the first key that has one.
 

@@ -20,7 +20,7 @@ pub enum TableMode {
 pub enum Decoding {
     Binary,
     String,
-    /// Decode with the schema that the record names, or else as plain JSON into the declared columns.
+    /// Decode with the schema that the record refers to, or else as plain JSON into the declared columns.
     Schema,
 }
 
@@ -36,7 +36,7 @@ impl TableMode {
     /// The key that gives a topic a table.
     pub const KEY: &str = "chronik.table";
 
-    /// Returns the mode that a topic's overrides name, if it has a table.
+    /// Returns the mode set in a topic's overrides, or `None` if the topic has no table.
     pub fn of(overrides: &dyn Lookup) -> Option<TableMode> {
         TableMode::named(overrides.get(TableMode::KEY)?.trim())
     }

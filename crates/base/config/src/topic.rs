@@ -1,8 +1,8 @@
 //! The typed configuration of one topic, as used by the log and the broker.
 //!
 //! Each value comes from the topic's overrides, then the dynamic broker overrides, then the file, then the default,
-//! following [`super::synonyms`]. Resolving cannot fail: an override that another release wrote counts as the nearest
-//! valid value, or as unset if there is none.
+//! following [`super::synonyms`]. Resolving cannot fail: if another release has stored an invalid override, it is
+//! clamped to the valid range, or else ignored.
 
 use chronik_types::Name;
 use chronik_types::permit::Trust;
@@ -58,7 +58,7 @@ pub struct Schedule {
     pub target: Name,
     /// How far ahead a record may be scheduled.
     pub delay_ms_max: u64,
-    /// The hash by which producers partition keys; `None` stands for `auto`.
+    /// The hash by which producers partition keys; `None` means `auto`.
     pub partitioner: Option<Partitioner>,
 }
 
@@ -94,7 +94,7 @@ impl Schedule {
     /// The key that makes a topic a schedule.
     pub const TARGET: &str = "chronik.schedule.target";
 
-    /// Returns the target that a topic's overrides name, if it is a schedule.
+    /// Returns the target topic set in these overrides, or `None` if the topic is not a schedule.
     pub fn target_in(overrides: &dyn Lookup) -> Option<&str> {
         overrides.get(Schedule::TARGET).map(str::trim).filter(|target| !target.is_empty())
     }
@@ -208,8 +208,8 @@ impl Reader<'_> {
 }
 
 impl TopicConfig {
-    /// Whether the topic rejects all records from clients: it is being mirrored or restored, or a cut-over has closed
-    /// it with a tiny `max.message.bytes`.
+    /// Whether the topic rejects all records from clients: it is being mirrored or restored, or a cut-over to another
+    /// cluster has closed it by setting a tiny `max.message.bytes`.
     pub fn is_closed(&self) -> bool {
         const CLOSED_BELOW: u32 = 128;
         self.writer != Writer::Clients || self.max_message_bytes < CLOSED_BELOW

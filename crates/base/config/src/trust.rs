@@ -10,7 +10,7 @@ use crate::stored::{Fields, QuorumRecovery, Stored};
 use crate::synonyms::effective;
 use crate::{Layers, Lookup, NoOverrides, Scope};
 
-/// The limits of retention: the key of a topic, and that of the brokers' dynamic default if there is one.
+/// Each retention limit: the kind of deletion it causes, its topic key, and its dynamic broker key, if any.
 const LIMITS: [(Reason, &str, Option<&str>); 5] = [
     (Reason::RetentionTime, "retention.ms", Some("log.retention.ms")),
     (Reason::RetentionSize, "retention.bytes", Some("log.retention.bytes")),
@@ -19,7 +19,7 @@ const LIMITS: [(Reason, &str, Option<&str>); 5] = [
     (Reason::TableRetention, "chronik.table.retention.ms", None),
 ];
 
-/// Returns the trust in the settings of a topic with these overrides.
+/// Returns the kinds of deletion that are allowed for a topic with these overrides.
 pub fn trust(overrides: &dyn Lookup, layers: &Layers<'_>) -> Trust {
     if !QuorumRecovery::is_pending(layers.cluster) {
         return Trust::FULL;
@@ -40,7 +40,7 @@ pub struct ShortenedRetention(SortedSet<String>);
 
 impl ShortenedRetention {
     /// Returns the state to store when overrides change from `before` to `after`, or `None` if no limit becomes
-    /// shorter. The overrides are a topic's if `is_topic`, and otherwise those of brokers.
+    /// shorter. `is_topic` says whether these are topic overrides or broker overrides.
     pub fn after(
         is_topic: bool,
         before: &dyn Lookup,

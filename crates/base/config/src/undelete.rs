@@ -30,7 +30,7 @@ impl UndeleteConfig {
 pub struct KeptTopic {
     pub name: String,
     pub deleted_at: Millis,
-    /// The keeping time that was configured at the deletion. A later change of the setting can only extend it.
+    /// How long the topic is kept, as configured at its deletion. A later change of the setting can only extend this.
     pub kept_ms: u64,
     /// The id that the topic gets when it is undeleted. While a topic has this id, an undelete is in progress.
     pub next_id: TopicId,

@@ -87,8 +87,7 @@ impl Key {
     }
 
     /// Parses a value from the metadata log, which a release with other limits may have written. A number that is out
-    /// of range becomes the nearest one in range, and a list loses its empty elements. Returns `None` if that leaves no
-    /// valid value.
+    /// of range is clamped, and empty elements are removed from a list. Returns `None` if the value is still invalid.
     pub(super) fn parse_stored(&self, text: &str) -> Option<Value> {
         let nearest = |number: i64| match self.valid {
             Valid::Min(low) => number.max(low),

@@ -76,7 +76,7 @@ pub struct TcpInfo {
     pub receive_round_trip: Duration,
     /// The unacknowledged segments, counted at their full size.
     pub bytes_in_flight: u64,
-    /// Retransmissions, less those that the peer has reported as needless.
+    /// The number of retransmissions, minus those that the peer has reported as duplicates (DSACK).
     pub segments_lost: u32,
     pub segments_received: u32,
     pub segments_out_of_order: u32,
@@ -93,8 +93,8 @@ pub fn cpu_time() -> Duration {
 /// `WouldBlock` if somebody else holds the lock.
 pub fn lock(file: &File) -> io::Result<()> {
     rustix::fs::flock(file, FlockOperation::NonBlockingLockExclusive)?;
-    // Java takes a POSIX record lock. Linux keeps those apart from `flock`, so both are needed. On macOS the two kinds
-    // exclude each other, and the second would conflict with our own first.
+    // Java takes a POSIX record lock. On Linux that is independent of `flock`, so take both. On macOS the two kinds
+    // exclude each other, so a record lock would conflict with our own `flock`.
     if cfg!(target_os = "linux") {
         rustix::fs::fcntl_lock(file, FlockOperation::NonBlockingLockExclusive)?;
     }

@@ -41,7 +41,7 @@ pub fn unfit_file_system(_path: &Path) -> Option<UnfitFileSystem> {
 }
 
 /// # Errors
-/// That of `open`.
+/// `open` fails.
 pub fn without_atime<T>(open: impl Fn(OFlags) -> io::Result<T>) -> io::Result<T> {
     open(OFlags::empty())
 }
@@ -84,7 +84,7 @@ pub fn evict(_file: BorrowedFd<'_>, _at: u64) -> bool {
 
 pub fn set_read_ahead(_file: BorrowedFd<'_>, _is_on: bool) {}
 
-/// Writes the whole file.
+/// Syncs the whole file with `fsync`, ignoring the range.
 ///
 /// # Errors
 /// A write fails.

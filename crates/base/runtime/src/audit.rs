@@ -14,7 +14,7 @@ use chronik_types::{ErrorCode, Name};
 use crate::env::Env;
 use crate::owner::Party;
 
-/// The most bytes of a text that a client has chosen, unless it is part of a change that may have taken effect.
+/// The length at which [`bounded`] truncates text that comes from a client.
 const TEXT_BYTES_MAX: usize = 1024;
 
 /// Something that a client has done or tried.
@@ -46,7 +46,7 @@ pub enum Act<'a> {
         /// The ACL that denied the operation, or a note that none matched.
         because: &'a dyn Display,
     },
-    /// What one request was allowed to change, by resource and outcome.
+    /// The authorized changes of one request, each with its outcome.
     Changed(&'a [(Change, Outcome)]),
 }
 
@@ -92,14 +92,14 @@ pub struct Outcome {
 
 impl Outcome {
     pub const OK: Outcome = Outcome { may_have_effect: true, text: Cow::Borrowed("ok") };
-    /// The request has named the same thing more than once, and only some of those entries have succeeded.
+    /// The request has several entries for the same resource, and only some of them have succeeded.
     pub const MIXED: Outcome = Outcome { may_have_effect: true, text: Cow::Borrowed("mixed") };
     /// The request was abandoned, for example because its client has left.
     pub const UNKNOWN: Outcome = Outcome { may_have_effect: true, text: Cow::Borrowed("unknown") };
 
-    /// Returns the outcome for an error code. `has_waited` tells whether the request was parked before it got the
-    /// error. Only then can an error such as `NOT_CONTROLLER` mean that leadership was lost after the change was made,
-    /// so that it may still take effect.
+    /// Returns the outcome for an error code. `has_waited` is true if the request was parked before it got the error.
+    /// In that case an error such as `NOT_CONTROLLER` can mean that leadership was lost after the change was written,
+    /// so the change may still take effect.
     pub fn of_code(code: ErrorCode, has_waited: bool) -> Outcome {
         use ErrorCode as E;
         let may_have_effect = match code {
@@ -162,7 +162,7 @@ impl Drop for AuditRecord {
     }
 }
 
-/// Returns a text for the log or the audit log. A long one is cut, and ends in three dots.
+/// Formats `text` for the log or the audit log. A long text is truncated, and `...` is appended.
 pub fn bounded(text: &dyn Display) -> String {
     struct Bounded(String);
     impl Write for Bounded {

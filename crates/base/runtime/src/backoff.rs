@@ -18,7 +18,7 @@ impl Backoff {
         Backoff { first: Duration::from_millis(first), max: Duration::from_millis(max), failures: 0 }
     }
 
-    /// Returns the pause that follows `failures` earlier ones, for a caller that counts them itself.
+    /// Returns the pause after `failures` earlier failures, for a caller that counts failures itself.
     pub fn after(&self, failures: u32) -> Duration {
         self.first.saturating_mul(2_u32.saturating_pow(failures)).min(self.max)
     }

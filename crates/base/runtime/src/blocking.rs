@@ -32,7 +32,7 @@ impl Steps {
     }
 }
 
-/// Ends a step of [`Steps`]. A real node goes on at once, on the same thread.
+/// Ends a step of [`Steps`]. Outside the simulation, the next step starts at once on the same thread.
 pub async fn end_step() {
     let mut has_ended = false;
     let pending_once = |_: &mut Context<'_>| {

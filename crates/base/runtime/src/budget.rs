@@ -90,8 +90,8 @@ impl Budget {
         Bytes::from_owner(KeptBytes { _kept: self.keep(party, bytes.len()), bytes })
     }
 
-    /// Whether a party keeps less than its share, which is a quarter of what is free. So one party gets a fifth of the
-    /// kept memory, and each further party a fifth of the rest.
+    /// Whether a party keeps less than its share, which is a quarter of the unused kept memory. A single party can thus
+    /// take a fifth of the total, and each further party a fifth of the rest.
     pub fn has_room(&self, party: &Party) -> bool {
         self.room(&self.0.kept.lock(), party, 0) > 0
     }

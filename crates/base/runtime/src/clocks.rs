@@ -10,7 +10,7 @@
 //! | dating state that expires | [`Clocks::date`] | the later |
 //! | a time that users see | [`Clocks::timestamp`] | the majority's, or else this node's |
 //!
-//! Timeouts use none of them, but [`Env::elapsed`].
+//! Timeouts use the monotonic [`Env::elapsed`] instead.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
@@ -25,7 +25,7 @@ const TOLERANCE: u64 = 60_000;
 /// A broker's reported time is ignored once it is older than this.
 const HEARD_MAX: Duration = Duration::from_mins(1);
 const UNKNOWN: i64 = i64::MAX;
-/// How long after its start a node waits for another clock. The other brokers may never return, and disks fill up.
+/// How long a starting node waits for its first clock comparison. Nothing expires meanwhile, so the wait is bounded.
 const WAIT_MAX: Duration = Duration::from_hours(1);
 /// A wait for the first comparison that is shorter than this is normal at every start, and is not reported.
 const WAIT_USUAL: Duration = Duration::from_secs(10);
@@ -51,7 +51,7 @@ pub enum Comparison {
     Made(Median),
     /// Too few brokers have reported.
     Pending,
-    /// The controller compares no clocks, as Kafka's does, so there is nothing to wait for.
+    /// The controller does not compare clocks (Kafka's, for example), so there is nothing to wait for.
     Unsupported,
 }
 
@@ -109,7 +109,7 @@ impl Default for Clocks {
 
 impl Clocks {
     /// On the controller: records a broker's clock, and returns the median once more than half of the active brokers
-    /// have reported. One clock alone has no median while other brokers are registered.
+    /// have reported. Returns `None` if only one clock is known although several brokers are registered.
     pub fn compare(&self, env: &dyn Env, broker: NodeId, says: Millis, brokers: Reporters) -> Option<Median> {
         let elapsed = env.elapsed();
         let elapsed_ms = elapsed.as_millis() as i64;
@@ -200,7 +200,7 @@ impl Clocks {
     }
 }
 
-/// Returns the time of a stored clock, or `own` if that agrees with it or it is unknown.
+/// Returns the current time of a stored clock. Returns `own` if the clock is unknown or within `TOLERANCE` of `own`.
 fn read(clock: &AtomicI64, env: &dyn Env, own: Millis) -> Millis {
     let at_start = clock.load(Ordering::Relaxed);
     let other = at_start.saturating_add(env.elapsed().as_millis() as i64);

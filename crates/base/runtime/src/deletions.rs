@@ -10,13 +10,13 @@ use parking_lot::Mutex;
 
 use crate::page::{Family, Page};
 
-/// The most deletions that wait for [`Deletions::take`]. Further ones are only counted.
+/// The maximum number of deletions buffered for [`Deletions::take`]. Further deletions are only counted.
 const NOTED_MAX: usize = 50_000;
 
-/// The most refusals that are remembered.
+/// The maximum number of refusals that are remembered.
 const REFUSED_MAX: usize = 50_000;
 
-/// What tells refusals apart: the reason, the topic, and the partition or group.
+/// Identifies a refusal by its reason, its topic, and its partition or group.
 type Key = (Reason, TopicId, Name, Option<PartitionIndex>, Option<Name>);
 
 /// The deletions of a node.
@@ -33,7 +33,7 @@ struct Noted {
 }
 
 impl Deletions {
-    /// As [`Permit::decide`], for a deletion that is carried out if it is permitted.
+    /// Calls [`Permit::decide`] and records the result. The caller must carry out the deletion if it is permitted.
     pub fn permit(&self, trust: Trust, deletion: Deletion) -> Option<Permit> {
         let permit = Permit::decide(trust, deletion.clone());
         match &permit {
@@ -44,7 +44,7 @@ impl Deletions {
         permit
     }
 
-    /// As [`Permit::require`].
+    /// Calls [`Permit::require`] and records the deletion.
     pub fn require(&self, deletion: Deletion) -> Permit {
         let permit = Permit::require(deletion);
         self.note(&permit);

@@ -39,7 +39,7 @@ pub type Blocking = Box<dyn FnOnce() + Send>;
 /// A connection to another node, or the reason why there is none.
 pub type Connecting = Pin<Box<dyn Future<Output = Result<Box<dyn Link>, ConnectionError>> + Send>>;
 
-/// Connects to a host and a port of another cluster, and logs in. No wait for the peer takes longer than the duration.
+/// Connects to a host and a port of another cluster, and logs in. The duration bounds each wait for the peer.
 pub type Dial = Arc<dyn Fn(&str, u16, Duration) -> Connecting + Send + Sync>;
 
 /// A future that yields the content of a URL, or an error message.
@@ -110,7 +110,7 @@ pub struct ConnectionError {
 }
 
 impl ConnectionError {
-    /// Creates an error that does not tell whether the peer is running.
+    /// Creates an error without a [`Hangup`], which says nothing about whether the peer is running.
     pub fn new(stage: Stage, reason: impl ToString) -> ConnectionError {
         ConnectionError { stage, hangup: None, reason: reason.to_string() }
     }
@@ -152,7 +152,7 @@ pub enum Stage {
 /// The priority class of blocking work, which decides the thread that runs it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Urgency {
-    /// Work that a client waits for. It should run on the calling thread, whose other tasks go on elsewhere.
+    /// Work that a client waits for. It should run on the calling thread, whose other tasks move to another thread.
     Inline,
     /// Work that usually takes less time than a hand-off would, such as a small sync. It should run on the calling thread,
     /// after the tasks that the caller has woken.
@@ -239,7 +239,7 @@ pub trait Env: Send + Sync + 'static {
     /// rely on that either way.
     fn block(&self, urgency: Urgency, work: Blocking);
 
-    /// Calls `work` once, on this thread. The thread's other tasks should go on elsewhere meanwhile.
+    /// Calls `work` once, on this thread. The thread's other tasks should move to another thread meanwhile.
     fn block_in_place(&self, work: &mut dyn FnMut()) {
         work();
     }
@@ -287,7 +287,7 @@ pub trait Env: Send + Sync + 'static {
         false
     }
 
-    /// Ends the process: the state in memory can no longer be trusted, or the node cannot go on.
+    /// Ends the process. Called when the state in memory can no longer be trusted, or the node cannot continue.
     fn halt(&self, reason: &str);
 }
 

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 
 use chronik_types::SortedMap;
 
-/// Names a branch among its siblings.
+/// Identifies a branch among its siblings.
 pub type Key = u64;
 
 pub struct FairQueue<T> {
@@ -40,7 +40,7 @@ impl<T> FairQueue<T> {
         !self.items.is_empty() || self.rotation.iter().any(|key| may_go(*key))
     }
 
-    /// Removes the next item. A branch of the first level that `may_go` refuses keeps its place.
+    /// Removes the next item. First-level branches for which `may_go` is false are skipped, and keep their place.
     pub fn pop(&mut self, may_go: &dyn Fn(Key) -> bool) -> Option<T> {
         if let Some(item) = self.items.pop_front() {
             return Some(item);

@@ -1,8 +1,8 @@
 //! Runs CPU-bound work on behalf of a client or a service.
 //!
 //! The threads for such work are few, and any client can ask for it. So each job has an [`Owner`], and the environment
-//! lets owners take turns. A job lives only as long as the future that waits for it: one that has not started is
-//! dropped with its input, and one that runs is told through its [`Meter`].
+//! lets owners take turns. Dropping the future cancels its job: a queued job is dropped together with its input, and a
+//! running job is asked to stop through its [`Meter`].
 
 use std::sync::Arc;
 use std::time::Duration;

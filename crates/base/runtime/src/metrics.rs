@@ -24,7 +24,7 @@ crate::metrics! {
         pub size_bytes: Gauge = "chronik_topic_size_bytes", "Size of the replicas on this node";
         /// The open replicas, as of the latest scrape.
         pub replicas: Gauge;
-        /// The partitions that are led here, and those of them with exactly `min.insync.replicas` in sync, likewise.
+        /// How many partitions this node leads, and how many of those are at min ISR, as of the latest scrape.
         pub led: Gauge;
         pub at_min_isr: Gauge;
         /// The batches that were appended as the leader or refused, and those that count as failed in Kafka.

@@ -1,7 +1,7 @@
 //! The declaration of metrics, and the samples of one scrape, which `prometheus-client` encodes.
 //!
-//! A metric is named as its samples are on the page. It is a counter if that name ends in `_total`, and otherwise a
-//! gauge.
+//! A metric is declared under the full name of its samples. It is a counter if that name ends in `_total`, and
+//! otherwise a gauge.
 
 use std::fmt::{self, Display, Write};
 use std::ops::Range;
@@ -13,8 +13,8 @@ pub use prometheus_client::metrics::counter::Counter;
 pub use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
-/// Declares a struct of metrics, and its table [`Metric`] as `METRICS`. A field that is a metric is followed by its
-/// name and its help.
+/// Declares a struct of metrics, and a constant `METRICS` with a [`Metric`] for each exported field. An exported field
+/// is followed by its metric name and help text.
 #[macro_export]
 macro_rules! metrics {
     ($(#[$meta:meta])* $struct_visible:vis struct $name:ident {
@@ -128,7 +128,7 @@ impl<'a> Family<'a> {
         }
     }
 
-    /// Begins a metric of any type. `name` lacks the suffixes that the type adds.
+    /// Begins a metric of any type. Pass `name` without the suffixes that the type adds, such as `_total`.
     pub fn of_type(page: &'a mut Page, name: &str, help: &str, kind: MetricType) -> Family<'a> {
         Family(page.0.push_mut(Samples {
             name: name.to_owned(),

@@ -2,8 +2,8 @@
 //!
 //! A panic ends the process, unless the code runs inside [`catch`] and holds no [`crate::critical::Critical`] lock. So
 //! a task or a thread cannot die unnoticed: the code that catches its panic must restart it, close its connection, or
-//! drop the state that it has left inconsistent. [`attribute`] tells that code which *subject*, such as a group, the
-//! work was for.
+//! drop the state that it has left inconsistent. With [`attribute`], the caught panic also records the *subject* that
+//! the work was for, such as a group.
 
 use std::cell::{Cell, RefCell};
 use std::fmt::Display;
@@ -25,10 +25,10 @@ thread_local! {
     static SUBJECT: RefCell<Option<Name>> = const { RefCell::new(None) };
 }
 
-/// The kind of task that is to panic, and the kinds that have started.
+/// For tests: the kind of task that gets an injected panic, and the kinds that have started so far.
 static PLANTED: OnceLock<(String, Mutex<SortedSet<String>>)> = OnceLock::new();
 
-/// Tells whether work of a kind, for a subject, is to panic.
+/// For tests: given a kind of work and its subject, returns whether to inject a panic.
 type Condition = Box<dyn Fn(&str, &str) -> bool + Send + Sync>;
 static PLANTED_FOR: RwLock<Vec<Condition>> = RwLock::new(Vec::new());
 
@@ -37,7 +37,7 @@ static PLANTED_FOR: RwLock<Vec<Condition>> = RwLock::new(Vec::new());
 #[error("it has panicked: {message}")]
 pub struct Panic {
     pub message: String,
-    /// The group or transactional id whose work it was, if [`attribute`] has named one.
+    /// The group or transactional id that the work was for, if it ran inside [`attribute`].
     pub subject: Option<Name>,
 }
 
@@ -52,7 +52,7 @@ impl Drop for Attribution<'_> {
     }
 }
 
-/// Whether the node can go on after a panic of this thread. Called by the panic hook.
+/// Whether the node can continue after a panic of this thread. Called by the panic hook.
 pub fn is_survivable() -> bool {
     IS_CAUGHT.get() && !critical::is_inside()
 }
@@ -80,7 +80,7 @@ pub fn catch_in<T>(env: &dyn Env, work: impl FnOnce() -> T) -> Result<T, Panic> 
     if env.survives_panics() { catch(work) } else { Ok(work()) }
 }
 
-/// Runs work that is done for one subject, and names that in its [`Panic`].
+/// Runs `work` on behalf of `subject`. If it panics, the subject is recorded in the [`Panic`].
 pub fn attribute<T>(subject: &Name, work: impl FnOnce() -> T) -> T {
     let _attribution = Attribution(subject);
     work()

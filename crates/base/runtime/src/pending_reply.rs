@@ -15,7 +15,7 @@ pub struct PendingReply<R> {
     reply: Mutex<Option<R>>,
 }
 
-/// The responder's hold on a [`PendingReply`]. If a panic drops it unanswered, the caller is told to try again.
+/// The responder's handle to a [`PendingReply`]. Dropping it unanswered, as in a panic, fails with a retriable error.
 pub struct Responder<R>(pub Arc<PendingReply<R>>);
 
 impl<R> Drop for Responder<R> {

@@ -1,8 +1,9 @@
 //! A fair semaphore: waiting owners are served in rotation.
 //!
-//! Parties are served in rotation, and within a party its addresses and clients. A party that holds half of the pool is
-//! skipped. The request whose turn it is waits until it fits, and no other overtakes it; one that is larger than the
-//! pool fits when the pool is empty. So every request is granted, provided that no holder waits for another permit.
+//! An [`Owner`] consists of a party (such as a user), an address and a client, and each level is served round-robin. A
+//! party that holds half of the pool is skipped. The next request waits until it fits, and is never overtaken. A
+//! request larger than the pool fits when no units are held. So every request is granted eventually, provided that no
+//! holder waits for another permit.
 
 use std::hash::{BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;

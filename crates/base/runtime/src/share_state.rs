@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 
 use crate::page::{Counter, Family, Page, write_all};
 
-/// A group, its dead-letter topic, and the reason why that takes no records.
+/// A group, its dead-letter topic, and the reason why that topic cannot be written.
 pub type Blockage = (Name, Name, &'static str);
 
 crate::metrics! {

@@ -14,7 +14,7 @@ use chronik_types::Millis;
 /// The outcome of a request to a store. Dropping the future abandons the request.
 pub type Pending<'a, T> = Pin<Box<dyn Future<Output = Result<T, StoreError>> + Send + 'a>>;
 
-/// Why a request to a store failed. The messages name the key and never hold credentials.
+/// Why a request to a store failed. The messages include the object's key, and never any credentials.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
     /// The object with this key does not exist.

@@ -1,9 +1,9 @@
 //! Counts the panics that groups, transactional ids and users cause, and suspends those that keep causing them.
 //!
 //! After a panic, the affected state is loaded again, which interrupts everybody who shares it. To limit that, a
-//! *subject*, such as a group, is suspended at its second panic. A user is suspended once several subjects have
-//! panicked, together with all subjects that the user was the last to write to. Each further panic doubles the
-//! suspension. A cause that persists thus costs ever fewer reloads, and one that has gone needs no operator.
+//! *subject*, such as a group, is suspended at its second panic. A user who causes panics in several subjects is
+//! suspended too, along with every subject that the user was the last to write to. Each further panic doubles the
+//! suspension. So a persistent bug causes fewer and fewer reloads, and a transient one needs no operator.
 
 use std::time::Duration;
 
@@ -88,8 +88,7 @@ impl Suspensions {
         self.writers.get(subject)
     }
 
-    /// Counts a panic in the kind of work that `work` names, and suspends the subject or the user if it has had too
-    /// many.
+    /// Records a panic, and suspends the subject or the user after too many. `work` is the kind of work that panicked.
     pub fn note_panic(
         &mut self,
         now: Duration,

@@ -50,13 +50,13 @@ impl Tasks {
         Tasks::below(Parent::Env(env), None, None)
     }
 
-    /// Creates an owner that can be ended by itself. Its tasks also count as tasks of this one.
+    /// Creates a child owner that can be ended separately. Ending this owner also ends the child's tasks.
     pub fn child(self: &Arc<Self>) -> Arc<Tasks> {
         Tasks::below(Parent::Tasks(Arc::clone(self)), None, None)
     }
 
-    /// Like [`Tasks::child`], but a panic of its tasks, or of its children's, is passed to `on_panic`. They run as the
-    /// [`current_task`] of that `name`, if there is one.
+    /// Like [`Tasks::child`], but panics in the tasks of the child and its descendants are passed to `on_panic`. If
+    /// `name` is given, [`current_task`] reports it while those tasks run.
     pub fn catching_child(
         self: &Arc<Self>,
         name: Option<Name>,

@@ -40,7 +40,7 @@ pub struct Replication {
     pub in_sync: usize,
     /// `min.insync.replicas`, or all replicas if there are fewer.
     pub min_in_sync: usize,
-    /// Whether a replica is out of sync, other than a copy that automatic balancing has yet to finish.
+    /// Whether a replica is out of sync. A new replica that automatic balancing is still copying does not count.
     pub is_under_replicated: bool,
 }
 

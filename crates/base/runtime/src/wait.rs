@@ -77,8 +77,8 @@ impl Changes {
     pub fn next(&self) -> Arc<Wait> {
         let wait = Wait::new();
         let mut waiting = self.waiting.lock();
-        // Drop abandoned waits before the list has to grow. Reserving room for as many again as remain keeps this scan
-        // rare, however many tasks wait.
+        // Drop abandoned waits before the list has to grow. Then reserve room for twice the remaining waits, so that
+        // this scan stays rare however many tasks wait.
         if waiting.len() >= 64 && waiting.len() == waiting.capacity() {
             waiting.retain(|wait| Arc::strong_count(wait) > 1);
             let live = waiting.len();

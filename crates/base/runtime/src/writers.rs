@@ -1,4 +1,4 @@
-//! A fair queue of writes that are served one at a time, as those to `_schemas` are.
+//! A fair queue for writes that must run one at a time, such as the writes to `_schemas`.
 //!
 //! When a write ends, the other writes of the same party move to the back. One party's backlog thus delays another
 //! party by at most one write.

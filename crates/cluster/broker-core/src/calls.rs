@@ -1,5 +1,5 @@
-//! The handlers of Chronik's own RPCs, named *calls*. Each service adds the handlers for its rows in the table of calls
-//! (docs/design/calls.md).
+//! The handlers of Chronik's own RPCs, named *calls* (docs/design/calls.md). Each service registers the handlers of
+//! the calls that it implements.
 //!
 //! Before a request reaches its handler, it has been checked against its size limits, authorized, and audited if it
 //! changes anything.

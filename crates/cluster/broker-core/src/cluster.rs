@@ -81,8 +81,8 @@ pub(crate) struct Registration {
     /// The time, in ms of [`Env::elapsed`], before which the controller cannot have fenced this broker for missing
     /// heartbeats.
     unfenced_until: AtomicU64,
-    /// The committed metadata end offset at the last late renewal of `unfenced_until`. A record fencing this broker may
-    /// lie below it.
+    /// The committed metadata end offset when an overdue heartbeat was last accepted. Until the metadata is loaded up
+    /// to this offset, the broker may have been fenced without knowing.
     fenced_before: AtomicI64,
     /// The time, in ms of [`Env::elapsed`], until which [`Cluster::is_returning`] is true.
     returning_until: AtomicU64,
@@ -235,14 +235,14 @@ impl Cluster {
         with_layers(image, self.node_id(), &self.file, work)
     }
 
-    /// Returns the effective settings of a topic, as far as this node's configuration tells.
+    /// Returns the effective settings of a topic, with defaults from this node's configuration.
     pub fn topic_config(&self, image: &MetadataImage, topic: &Name) -> TopicConfig {
         let overrides = image.state.config(&ConfigResource::topic(topic.clone()));
         let overrides: &dyn Lookup = overrides.map_or(&NoOverrides, |overrides| overrides);
         self.with_layers(image, |layers| TopicConfig::resolve(overrides, layers))
     }
 
-    /// Returns the effective settings of a share group. It has no dead-letter topic below `share.version` 2.
+    /// Returns the effective settings of a share group. Its dead-letter topic is ignored if `share.version` is below 2.
     pub fn share_group_config(&self, group: &str) -> ShareGroupConfig {
         let image = self.image();
         let own = image.state.config(&ConfigResource::new(ResourceKind::Group, group));
@@ -465,10 +465,10 @@ impl Cluster {
             || self.images.end().0 < self.registration.fenced_before.load(Ordering::Acquire)
     }
 
-    /// Whether a heartbeat was overdue within the last failure timeout. During that time an accepted heartbeat proves
-    /// little: the controller that accepted it may itself have been paused or cut off, and replaced. The voters'
-    /// fetches that were waiting in its sockets make it believe, for up to a failure timeout, that it still has a
-    /// majority.
+    /// Whether a heartbeat was overdue within the last failure timeout. During that time an accepted heartbeat is not
+    /// trusted, because the controller may itself have been paused or cut off, and replaced. A replaced controller
+    /// can believe for up to a failure timeout that it has a majority, since it still reads old fetches of the voters
+    /// from its sockets.
     pub(crate) fn is_returning(&self, now: Duration) -> bool {
         (now.as_millis() as u64) < self.registration.returning_until.load(Ordering::Acquire)
     }

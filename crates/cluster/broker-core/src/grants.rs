@@ -26,7 +26,7 @@ pub enum GrantError {
 }
 
 impl Cluster {
-    /// Authorizes an operation on `topic` for the owner of a setting of `resource`, which names a topic or a group.
+    /// Authorizes an operation on `topic` for the owner of a setting. `resource` is the topic or group that has it.
     ///
     /// # Errors
     /// The owner lacks the right, or is stored in an unknown format.

@@ -2,9 +2,9 @@
 //! ([`chronik_replica::partition::Acknowledgement`]).
 //!
 //! A leader is *in doubt* while it may have been replaced without knowing. It then acknowledges only records that its
-//! followers have. But it cannot tell being cut off from the death of its peers. So after holding responses for
-//! `broker.session.timeout.ms` it acknowledges at once again, as Kafka does, until the doubt has ended. That time is
-//! counted for the broker as a whole, so that a producer does not wait anew at each partition.
+//! followers have. But it cannot know whether it is cut off or its peers have died. So it holds responses for at most
+//! `broker.session.timeout.ms`, and then acknowledges at once, as Kafka does, until the doubt has ended. That time is
+//! counted for the broker as a whole, so that a producer does not wait again at each partition.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -100,7 +100,7 @@ impl Cluster {
         let now = self.env.elapsed();
         let held_ms = (now.as_millis() as u64).saturating_sub(self.holds.first.load(Ordering::Acquire));
         let is_stopping = self.holds.is_stopping.load(Ordering::Acquire);
-        // Without the failure detector, a leader is replaced no sooner than Kafka's.
+        // Without the failure detector, a leader is replaced no sooner than in Kafka, so hold only during shutdown.
         let may_hold =
             held_ms < self.options.session_timeout_ms && (is_stopping || self.failure_timeout().is_some());
         Standing {

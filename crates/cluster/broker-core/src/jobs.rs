@@ -21,7 +21,7 @@ pub trait Policy {
     /// The kind of work under which the service is notified of changed partitions.
     const WORK: Work;
 
-    /// The most jobs at a time in a lane.
+    /// Returns the maximum number of concurrent jobs in a lane.
     fn places(&self, lane: Lane) -> u32;
 
     /// The pause after `failures` failures in a row.
@@ -40,7 +40,7 @@ pub enum Lane {
     Long,
 }
 
-/// A replica as a follower, or as the leader in one epoch. The scheduler forgets its state when the role ends.
+/// A replica's role: follower, or leader in one epoch. The scheduler drops the replica's state when the role changes.
 #[derive(Clone)]
 pub struct Role {
     pub partition: Arc<Partition>,
@@ -56,7 +56,7 @@ pub struct Assignment<M> {
     pub memory: M,
 }
 
-/// The state of a replica, as a service found it on a visit.
+/// The current state of a replica, as a service passes it to [`Scheduler::visit`].
 pub struct Visit {
     pub now: Millis,
     /// Whether anything that the replica's jobs depend on has changed, other than the log's end.

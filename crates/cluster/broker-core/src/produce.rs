@@ -1,6 +1,6 @@
 //! The hooks through which services take part in handling Produce requests.
 //!
-//! The methods of [`ProduceHook`] are listed in the order in which a batch meets them. For a topic that does not use a
+//! The methods of [`ProduceHook`] are listed in the order in which they are called. For a topic that does not use a
 //! service, Produce calls only `hold` and `applies_to`, which must neither lock nor allocate in that case.
 
 use std::ops::RangeInclusive;
@@ -16,8 +16,8 @@ use chronik_wire::messages::produce_response::PartitionProduceResponse;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
-/// The producer epochs that, in a batch without a producer id, mark the batch as a service's own state. Produce refuses
-/// them for every topic, since a service may be enabled on any topic later.
+/// A batch with one of these producer epochs and no producer id holds a service's own state. Produce refuses such
+/// batches for every topic, since a service may be enabled on any topic later.
 pub const RESERVED_EPOCHS: RangeInclusive<i16> = 0x5c01..=0x5c03;
 
 /// A service's part in Produce.
@@ -98,7 +98,7 @@ pub enum Route {
     Forward,
 }
 
-/// Takes the batches of one request that are not appended here.
+/// Collects the batches of one request that are forwarded instead of being appended on this broker.
 pub trait Forwarder: Send {
     /// Adds a batch.
     ///

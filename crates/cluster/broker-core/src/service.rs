@@ -32,8 +32,8 @@ pub trait Service: Send + Sync {
     /// Adds a handler for each of the service's calls.
     fn calls(self: Arc<Self>, _handlers: &mut Handlers) {}
 
-    /// Returns what the service would delete if a quorum recovery were confirmed, and which of its parts cannot tell
-    /// yet. The caller adds the deletions that were already tried and refused.
+    /// Returns what the service would delete if a quorum recovery were confirmed, and for which of its parts that is
+    /// not known yet. The caller adds the deletions that were already tried and refused.
     fn pending_deletions(self: Arc<Self>) -> BoxFuture<'static, Pending> {
         Box::pin(ready(Pending::default()))
     }
@@ -52,7 +52,7 @@ pub trait Service: Send + Sync {
 /// Checks records against their schemas, for a service that appends them with the broker's own rights.
 pub trait SchemaValidator: Send + Sync {
     /// Validates a batch against the topic's schemas. Always succeeds if the topic does not ask for validation. `user`
-    /// names the service.
+    /// is the name of the calling service.
     ///
     /// # Errors
     /// The topic asks for validation, and the batch does not pass it.

@@ -20,10 +20,10 @@ pub enum Error {
     /// The broker refused a batch for some of its records, each given by its index and with the reason (KIP-467).
     #[error("{code}")]
     InvalidRecords { code: ErrorCode, message: Option<Name>, records: Vec<(i32, Option<Name>)> },
-    /// The route knows no leader.
+    /// The client's metadata has no leader for the partition.
     #[error("the partition has no leader")]
     NoLeader,
-    /// The route knows no such partition.
+    /// The client's metadata has no such partition.
     #[error("there is no such partition")]
     Missing,
 }
@@ -38,7 +38,7 @@ impl Error {
     }
 
     /// Returns the code that a Kafka client would report. A missing partition counts as one without a leader, because
-    /// the route may lag.
+    /// the client's metadata may be stale.
     pub fn code(&self) -> ErrorCode {
         match self {
             Error::Call { error, .. } => error.code(),
@@ -87,7 +87,7 @@ impl CallError {
         }
     }
 
-    /// Whether the peer's host answered that no process listens.
+    /// Whether the peer refused, reset or closed the connection, which suggests that its process has ended.
     pub fn is_gone(&self) -> bool {
         matches!(self, CallError::Broken(broken) if broken.hangup.is_some())
     }

@@ -211,7 +211,7 @@ impl Fetched {
         Entries::new(&self.records).map_while(Result::ok)
     }
 
-    /// Returns the batches in offset order, without markers and without those of the `aborted` transactions.
+    /// Returns the batches in offset order, skipping transaction markers and the batches of `aborted` transactions.
     pub fn batches(&self) -> impl Iterator<Item = FetchedBatch<'_>> {
         let mut ahead = self.aborted.iter().peekable();
         let mut aborting = SortedSet::new();

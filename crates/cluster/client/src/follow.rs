@@ -85,8 +85,8 @@ impl Follower {
     /// Waits for the next event.
     ///
     /// # Errors
-    /// A failure that `retry` does not accept, or the last one when its timeout has passed. The follower keeps trying
-    /// in either case.
+    /// An error that `retry` does not retry, or the last error once the timeout of `retry` has passed. The follower
+    /// keeps trying in either case.
     pub async fn next(&mut self, retry: Retry) -> Result<Event, Error> {
         let shared = &self.shared;
         let mut last = Error::NoLeader;

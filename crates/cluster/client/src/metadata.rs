@@ -92,7 +92,7 @@ impl MetadataRoute {
     /// Returns an open channel to a bootstrap server.
     ///
     /// # Errors
-    /// That of the last server, if none responds.
+    /// No server responds. The error is the last server's.
     pub async fn any(&self) -> Result<Arc<Channel>, Error> {
         let Bootstrap { servers, timeout, user, .. } = &self.bootstrap;
         if let Some(channel) = self.state.lock().server.clone().filter(|channel| channel.is_open()) {
@@ -125,7 +125,7 @@ impl MetadataRoute {
     pub async fn fetch(&self, topics: Option<&[TopicRef]>, creates: bool) -> Result<MetadataResponse, Error> {
         let response = self.ask(topics, creates).await?;
         if topics.is_none() {
-            // Clear the cache. From the full list, the caller may now know topics and partitions that are cached as
+            // Clear the cache, because the full list may show the caller topics and partitions that are cached as
             // missing.
             self.state.lock().topics.clear();
         }

@@ -26,7 +26,7 @@ pub const LATEST_TIERED: i64 = -5;
 /// The timestamp for the first offset that is not uploaded (KIP-1023).
 pub const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
-/// The replica id with which a follower answers ListOffsets too, not only the leader.
+/// A request with this replica id is answered by followers too, not only by the leader.
 pub const DEBUGGING_REPLICA: NodeId = NodeId(-2);
 
 /// An offset lookup, applied to each partition. The answer is [`Offset::NONE`] if no record has such a late timestamp.

@@ -276,7 +276,7 @@ impl Channel {
         decoded::<R>(self.queue(self.encoder(version_max, make), timeout, true))
     }
 
-    /// Like [`Channel::ask`], for a request that fits all versions up to `version_max`. Its error names the peer.
+    /// Like [`Channel::ask`], for a request that fits all versions up to `version_max`. Errors include the address.
     ///
     /// # Errors
     /// No response arrived, or it cannot be decoded. Error codes inside a response are left to the caller.

@@ -23,10 +23,10 @@ use crate::peers::Purpose;
 use crate::route::{PartitionRef, TopicRef};
 use crate::topic_client::{Attempt, Led, Results, Retry, TopicClient, only};
 
-/// From this version on, Produce names topics by id (KIP-516).
+/// From this version on, Produce identifies topics by id (KIP-516).
 const BY_ID: i16 = 13;
-/// The last versions of Produce, AddPartitionsToTxn and EndTxn before KIP-890, in which the broker adds partitions to
-/// transactions and bumps the epoch.
+/// The last versions of Produce, AddPartitionsToTxn and EndTxn before KIP-890. With that KIP, the broker adds
+/// partitions to transactions and bumps the epoch, which this client does not support.
 const TRANSACTIONAL_PRODUCE: i16 = 11;
 const ADD_PARTITIONS: i16 = 3;
 const END_TRANSACTION: i16 = 4;
@@ -134,7 +134,7 @@ impl TopicClient {
     }
 }
 
-/// Builds the request for those of `batches` whose partitions one broker leads.
+/// Builds the request to one leader, from the entries of `batches` that belong to the partitions in `led`.
 pub fn request(led: &Led, batches: &[Bytes], acks: Acks, transactional_id: Option<&Name>) -> ProduceRequest {
     let data = led
         .partitions

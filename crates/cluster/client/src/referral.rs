@@ -1,4 +1,4 @@
-//! Fetching from followers (KIP-392). A fetch names the client's rack, and the leader may answer with a *referral*: a
+//! Fetching from followers (KIP-392). A fetch carries the client's rack, and the leader may answer with a *referral*: a
 //! preferred read replica in that rack.
 //!
 //! Every fetch goes to the leader first, which checks the epochs and offsets and says where the partitions end. A
@@ -18,7 +18,7 @@ use crate::Error;
 use crate::peers::Purpose;
 use crate::topic_client::{Led, TopicClient};
 
-/// From this version on, Fetch names topics by id (KIP-516).
+/// From this version on, Fetch identifies topics by id (KIP-516).
 const BY_ID: i16 = 13;
 /// A fetch of fewer bytes is a lookup, which is not worth a second round trip.
 const REFERRED_BYTES_MIN: i32 = 4 << 10;
@@ -63,7 +63,7 @@ impl TopicClient {
                 return Ok(response);
             }
             // A Chronik leader serves a consumer that returns after a referral, and stops referring it for a while.
-            // Kafka refers it again, so the last attempt names no rack.
+            // Kafka refers it again, so the last attempt omits the rack.
             let response = again(request.rack_id.clone()).await?;
             if !has_referral(&response) {
                 return Ok(response);

@@ -22,7 +22,7 @@ pub struct PartitionRef {
     pub index: PartitionIndex,
 }
 
-/// A partition with all that a request needs to name it, in any version.
+/// A partition, with everything that a request of any version needs to identify it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Routed {
     pub topic: Name,
@@ -71,15 +71,15 @@ pub trait Route: Send + Sync + 'static {
 }
 
 impl TopicRef {
-    /// Names one of the topic's partitions.
+    /// Returns a reference to one of the topic's partitions.
     pub fn partition(&self, index: PartitionIndex) -> PartitionRef {
         PartitionRef { topic: self.clone(), index }
     }
 }
 
 impl Routed {
-    /// Returns the highest request version that can name this topic. `by_id` is the first version that needs a topic
-    /// id.
+    /// Returns the highest request version that can be used for this topic. `by_id` is the first version that needs a
+    /// topic id.
     pub(crate) fn version_max(&self, by_id: i16) -> i16 {
         if self.topic_id == TopicId::default() { by_id - 1 } else { i16::MAX }
     }

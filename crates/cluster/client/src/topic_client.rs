@@ -1,6 +1,6 @@
 //! Calls the leaders of partitions, wherever they are, and retries: [`TopicClient::scatter`].
 //!
-//! A call is abandoned as soon as the route names other leaders, so a node does not wait out the timeout on a frozen
+//! A call is abandoned as soon as the [`Route`] has other leaders, so a node does not wait out the timeout on a frozen
 //! leader. A node's requests go to the inter-broker listener, and its own principal needs the rights for them.
 
 use std::sync::Arc;
@@ -80,7 +80,7 @@ pub struct TopicClient {
     pub user: &'static str,
     /// A connection is closed if a response takes longer.
     pub request_timeout: Duration,
-    /// The rack that the client names in its fetches, so that it gets records from a replica in that rack.
+    /// The rack that the client sends in its fetches, so that it gets records from a replica in that rack.
     pub rack: Option<Arc<str>>,
 }
 

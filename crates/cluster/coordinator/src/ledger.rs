@@ -1,8 +1,8 @@
 //! The ledger tracks a coordinator's uncommitted decisions in one leader epoch, and the callers that wait for them.
 //!
-//! A decision changes the state immediately, but its reply waits until the log is committed up to the end offset at
-//! that time. That includes errors, which may be based on uncommitted state. If the log refuses an append,
-//! [`Ledger::refused`] rolls the state back to the last successful one and fails only the callers since then.
+//! A decision (the outcome of a request or timer) changes the state immediately, but its reply waits until all records
+//! so far are committed. Error replies wait too, because they may be based on uncommitted state. If the log refuses an
+//! append, [`Ledger::refused`] rolls back to the last successful append, and fails the callers that came after it.
 //!
 //! The ledger does no I/O. The engine appends the batches from [`Ledger::appends`] at exactly their offsets.
 
@@ -44,7 +44,7 @@ pub enum BatchKind {
     Plain,
     /// Records of this producer's transaction.
     Transactional(Producer),
-    /// The one record is a transaction marker.
+    /// A single transaction marker.
     Marker(TransactionResult),
 }
 
@@ -66,7 +66,7 @@ pub struct Append {
 pub struct Log {
     /// The epoch in which this node leads the partition.
     pub epoch: LeaderEpoch,
-    /// The log's end: all below it was replayed into the machine.
+    /// The log end offset. All records below it have been replayed into the machine.
     pub end: Offset,
     /// An offset up to which the log is known to be committed; it may be below the high watermark.
     pub committed: Offset,
@@ -91,7 +91,7 @@ pub struct Ledger<S: CoordinatorState, T, R> {
     appends: Vec<Append>,
     /// Whether a decision was refused for its size, since the engine last asked.
     was_too_large: Cell<bool>,
-    /// The deletions that decisions have asked for, permitted or not, which the engine has not collected yet.
+    /// The deletions requested since the engine last collected them, whether they were permitted or not.
     asked: RefCell<Vec<(Trust, Deletion)>>,
 }
 
@@ -122,7 +122,7 @@ impl<S: CoordinatorState, T, R> Ledger<S, T, R> {
         self.was_too_large.take()
     }
 
-    /// Returns the `tombstones` that carry out a deletion if the deletion is permitted, and none otherwise.
+    /// Returns `tombstones` if [`Permit::decide`] allows the deletion that they carry out, and an empty list otherwise.
     pub fn permitted(
         &self,
         trust: Trust,

@@ -1,8 +1,8 @@
 //! The coordinators: state machines over the partitions of their internal topics, and the engine that runs them.
 //!
 //! [`group`] is the group coordinator, over `__consumer_offsets`, [`transaction`] the transaction coordinator, over
-//! `__transaction_state`, and [`share_state`] the share coordinator, over `__share_group_state`. All are pure:
-//! [`engine`] loads them, appends their records, and sends their replies once those are committed.
+//! `__transaction_state`, and [`share_state`] the share coordinator, over `__share_group_state`. None of them does I/O:
+//! [`engine`] loads them, appends their records, and sends their replies once the records are committed.
 
 mod ages;
 pub mod engine;

@@ -35,7 +35,7 @@ pub trait CoordinatorState: Default + Send + 'static {
     /// Returns the change that undoes `change`, which is about to be applied: its key with the current value.
     fn inverse(&self, change: &Self::Change) -> Self::Change;
 
-    /// Returns the key of a change that a transaction can make. Any other change takes effect at once.
+    /// Returns the key of `change` if it can be part of a transaction. With `None`, the change takes effect at once.
     fn pending_key(_change: &Self::Change) -> Option<&Self::Key> {
         None
     }
@@ -55,7 +55,7 @@ pub trait CoordinatorState: Default + Send + 'static {
     /// Reads a record; `None` for an unknown kind.
     ///
     /// # Errors
-    /// A value of a version that is not known, or damage.
+    /// The value has an unknown version, or the record is corrupt.
     fn decode(key: &Bytes, value: Option<&Bytes>) -> Result<Option<Self::Change>, DecodeError>;
 }
 
@@ -121,7 +121,7 @@ impl<S: CoordinatorState> Machine<S> {
         self.pending.values().flat_map(|(_, changes)| changes.values())
     }
 
-    /// The keys that open transactions have written, from `first` on and while they are `within` a range.
+    /// Iterates over the keys that open transactions have written, starting at `first`, for as long as `within` holds.
     pub fn pending_keys<'a>(
         &'a self,
         first: S::Key,
@@ -206,7 +206,7 @@ impl<S: CoordinatorState> Machine<S> {
         &mut self.pending.get_mut(&producer).expect("later entries were undone first").1
     }
 
-    /// Applies an entry. Returns how to take it back.
+    /// Applies an entry, and returns how to undo it.
     pub(crate) fn apply(&mut self, entry: &Entry<'_, S::Change>) -> Undo<S> {
         match entry {
             Entry::Change(change) => Undo::Change(self.change(change), self.discard_pending(change)),

@@ -8,7 +8,7 @@ use chronik_types::Name;
 use chronik_types::permit::Trust;
 use chronik_types::{Millis, Offset, PartitionIndex, TopicId};
 
-/// How many more topics and partitions a request may name than the cluster has.
+/// The margin that [`View::entries_max`] allows beyond the cluster's topics and partitions.
 const ENTRIES_SPARE: usize = 20_000;
 
 /// The time and cluster view for one event. Dates go into records; the monotonic clock drives timers and timeouts, and
@@ -85,7 +85,7 @@ pub trait View {
         2 * self.partition_count() + ENTRIES_SPARE
     }
 
-    /// The deletions for which the metadata can be trusted.
+    /// Returns which kinds of deletion this metadata is trusted to justify.
     fn trust(&self) -> Trust;
     /// Returns a topic's stored mirror state, if the topic is or was mirrored.
     fn mirrored(&self, _topic: &str) -> Option<MirroredTopic> {

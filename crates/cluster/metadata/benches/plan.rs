@@ -76,7 +76,7 @@ fn state(topics: i32, used: usize) -> ClusterState {
     state
 }
 
-/// Returns rates that follow Zipf's law, and are four times as high where one of ten brokers leads. A fifth are zero.
+/// Returns Zipf-distributed loads. Partitions led by the first ten brokers get four times the rate; a fifth are idle.
 fn load(state: &ClusterState) -> Load {
     let mut random = Random::new(Seed(2));
     let disks = Disks { total_bytes: 16 << 40, free_bytes: 8 << 40, room_bytes: 8 << 40, busy_percent: 0 };

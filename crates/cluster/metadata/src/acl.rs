@@ -111,7 +111,7 @@ pub struct AclFilter {
     pub permission: Option<Permission>,
 }
 
-/// The format of an [`Acl`], with `ANY` for what the filter leaves open.
+/// The format of an [`Acl`], with `ANY` for each field that the filter does not restrict.
 impl fmt::Display for AclFilter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let pattern = match self.pattern {

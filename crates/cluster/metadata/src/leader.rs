@@ -5,9 +5,9 @@
 //! replicated. A reply is held back until the log has committed everything that the command could see. That includes
 //! rejections: they may be based on uncommitted changes, which are lost if leadership changes.
 //!
-//! A command with much to change takes several steps ([`Leader::resume`]). Nothing else changes the state meanwhile.
+//! A command with many changes takes several steps ([`Leader::resume`]). Nothing else changes the state meanwhile.
 //!
-//! The driver does no I/O. The shell appends the batch that [`Leader::submit`] returns at exactly its offset, reports
+//! The driver does no I/O. Its owner appends the batch that [`Leader::submit`] returns at exactly its offset, reports
 //! commits with [`Leader::committed`], and on losing leadership takes back the parked tokens with [`Leader::resign`].
 
 use std::collections::VecDeque;
@@ -20,7 +20,7 @@ use crate::machine::{Decision, DecisionContext, Machine};
 /// The changes of one decision. They enter the log as one atomic batch, unless they are independent of each other.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Batch<C> {
-    /// The offset of the first change. The shell appends there or, if it no longer can, drops the leader.
+    /// The offset of the first change. If the batch cannot be appended at this offset, the [`Leader`] must be dropped.
     pub base_offset: Offset,
     /// The epoch that the batch is written in.
     pub epoch: LeaderEpoch,
@@ -34,7 +34,7 @@ struct Parked<T, R> {
     reply: R,
 }
 
-/// A state machine on the node that leads its log, for one epoch. `T` is the shell's token for a waiting caller.
+/// A state machine on the node that leads its log, for one epoch. `T` is a token that identifies a waiting caller.
 pub struct Leader<M: Machine, T> {
     machine: M,
     epoch: LeaderEpoch,
@@ -159,7 +159,7 @@ impl<M: Machine, T> Leader<M, T> {
     }
 
     /// Gives up leadership and returns every parked token. The replies are dropped, since their changes may or may not
-    /// survive. The shell answers NOT_CONTROLLER (or NOT_COORDINATOR), and the client retries with the next leader.
+    /// survive. Answer each caller with NOT_CONTROLLER (or NOT_COORDINATOR), so that it retries with the next leader.
     #[must_use = "each token is a waiting caller"]
     pub fn resign(self) -> Vec<T> {
         let unfinished = self.unfinished.map(|(_, token)| token);

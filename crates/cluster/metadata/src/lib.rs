@@ -2,8 +2,8 @@
 //!
 //! `machine` defines the state machine trait and `leader` drives it. `cluster` is the controller's machine, `records`
 //! has its records in Kafka's encoding, and `acl` the ACL types. `image` is what every node derives from committed
-//! records, and `why` reconstructs a partition's history from them. `mirror` has what commands and nodes tell each other
-//! about mirrors. Nothing here does I/O, reads a clock or draws a random number.
+//! records, and `why` reconstructs a partition's history from them. `mirror` has the requests that change mirrors, and
+//! `stop` checks whether a node may be stopped. Nothing in this crate does I/O, reads a clock or draws a random number.
 
 pub mod acl;
 pub mod cluster;

@@ -1,8 +1,8 @@
-//! The contract of a replicated state machine: `decide` reads, `apply` changes, and nothing else does either.
+//! The trait of a replicated state machine: `decide` turns a command into changes, and only `apply` modifies the state.
 //!
 //! A machine has no clock, no randomness and no I/O: the time and the log's end are in [`DecisionContext`], random bits
-//! arrive inside the command. What is logged are changes (facts), never commands, so that a node that decides
-//! differently (a bug fix, a newer version) can never diverge from one that only applies.
+//! arrive inside the command. The log holds changes, never commands. So all nodes reach the same state, even if they
+//! run releases that would decide a command differently.
 
 use std::ops::ControlFlow;
 
@@ -50,15 +50,15 @@ pub trait Machine {
     /// panics.
     fn apply(&mut self, change: &Self::Change);
 
-    /// Like [`Machine::apply`] for each change, which a machine may do faster.
+    /// Calls [`Machine::apply`] for each change. A machine can override this with a faster implementation.
     fn apply_all(&mut self, changes: &[Self::Change]) {
         for change in changes {
             self.apply(change);
         }
     }
 
-    /// Tells a final reply from one that names the next step of its command. That step must be decided before any
-    /// other command changes the state.
+    /// Returns `Break` for a final reply, or `Continue` with the next step of a multi-step command. That step must be
+    /// decided before any other command changes the state.
     fn next_step(reply: Self::Reply) -> ControlFlow<Self::Reply, Self::Command> {
         ControlFlow::Break(reply)
     }

@@ -31,12 +31,12 @@ pub struct Change {
 /// The operation that a [`Change`] asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Begins to mirror topics, each independently of the others. A topic that the mirror already fills is left alone.
+    /// Begins to mirror topics, each independently of the others. A topic that this mirror already copies is skipped.
     Start {
         survey: Survey,
         /// The time of the first record to copy; `None` copies all.
         from_ms: Option<i64>,
-        /// Whether a topic that has records of its own may be taken, and truncated where it differs from the source.
+        /// Whether an existing topic with records may become the copy. It is truncated where the two have diverged.
         is_failback: bool,
     },
     /// Begins to mirror the surveyed topics that match the mirror's patterns. The controller matches them again,
@@ -58,7 +58,7 @@ pub enum Action {
     /// Lets mirroring of these topics continue, for a day, although compaction at the source may have removed
     /// tombstones before they were copied.
     AcceptGaps(Vec<String>),
-    /// Creates ACLs that count as the mirror's, and removes some of those. See [`ClusterState::copied_acls`].
+    /// Creates and removes the ACLs that the mirror copies from its source. See [`ClusterState::copied_acls`].
     Acls { created: Vec<SourceAcl>, removed: Vec<SourceAcl> },
 }
 
@@ -67,7 +67,7 @@ pub fn can_be_mirrored(topic: &str) -> bool {
     InternalTopic::find(topic, None).is_none()
 }
 
-/// Whether a copy of this topic was deleted here.
+/// Whether this cluster has deleted an earlier copy of the topic.
 pub fn was_deleted(topic: &SourceTopic, state: &ClusterState) -> bool {
     let deleted: Option<DeletedCopies> = state.stored(&ConfigResource::all_brokers());
     deleted.is_some_and(|deleted| deleted.contains(&topic.name, topic.id))

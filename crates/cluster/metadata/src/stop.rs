@@ -7,7 +7,7 @@ use chronik_types::{NodeId, SortedMap};
 /// A voter counts as caught up if it had the leader's whole log at most this long before the leader answered. The value
 /// is the default of `controller.quorum.fetch.timeout.ms`.
 const CAUGHT_UP_MS: i64 = 2000;
-/// The most partitions that a sentence names.
+/// The most partition names that the description of one obstacle lists.
 const NAMED_MAX: usize = 5;
 
 /// A voter, as DescribeQuorum reports it.
@@ -65,7 +65,7 @@ impl Obstacles {
         self.quorum = Some(format!("the quorum would lose its majority: {cure}"));
     }
 
-    /// Checks that a partition keeps `min_isr` in-sync replicas, and at least one. `name` is called only if it does not.
+    /// Adds an obstacle if the partition would be left with fewer than `min_isr` in-sync replicas, or with none.
     pub fn check_partition(
         &mut self,
         replicas: &[i32],

@@ -17,7 +17,7 @@ pub struct Cluster {
     /// The registered brokers. A broker that has replicas and is not listed counts as [`BrokerState::Down`].
     pub brokers: Vec<Broker>,
     pub topics: Vec<Topic>,
-    /// The bytes per second that some broker must write, or send, before that load is worth balancing.
+    /// Written or sent bytes are balanced only if the busiest broker reaches this rate, in bytes per second.
     pub rate_min: u64,
 }
 

@@ -63,8 +63,8 @@ fn carries_load(model: &Model<'_>, item: usize, role: Role, node: usize) -> bool
     carries(Measure::Written) || carries(Measure::Sent)
 }
 
-/// Whether a step keeps the load balanced. The exception is a broker that does not report its load: a step may always
-/// bring its count closer to the average, `share`, and never away from it.
+/// Whether a step keeps the load balanced. For a broker that does not report its load, its count is used instead: a
+/// step is accepted if it moves that count towards the average, `share`, and refused if it moves it away.
 fn respects_load(model: &Model<'_>, Step { role, item, from, to }: Step, share: u64) -> bool {
     let weights = model.items[item].weight(role, from);
     let respects = |measure: Measure| {
@@ -139,8 +139,8 @@ fn even(model: &mut Model<'_>, shift: Shift<'_>, is_cautious: bool) {
     }
 }
 
-/// Runs the passes of a search. The first ones take only the steps that any even result needs, and the later ones the
-/// rest.
+/// Runs the passes of a search. The first passes only move counts towards the average without overshooting it. The
+/// later passes take any step that improves the balance.
 fn passes(model: &mut Model<'_>, shift: Shift<'_>) {
     const PASSES_MAX: usize = 4;
     let levels = shift.levels(model);

@@ -4,7 +4,7 @@
 use crate::model::{Model, Node, Role, Step};
 use crate::{BrokerState, Disk, Measure};
 
-/// No replica is copied to a disk that would then be fuller, not even to replace a lost one.
+/// No replica is copied to a disk that would then be fuller than this, not even to replace a lost replica.
 pub(crate) const DISK_FULL_PERCENT: u64 = 90;
 /// Replicas are moved off a disk that is fuller than this.
 pub(crate) const DISK_FILLING_PERCENT: u64 = 80;
@@ -14,7 +14,7 @@ pub(crate) const DISK_TARGET_PERCENT: u64 = 75;
 /// The limits above do not apply while a broker's replicas take less than this fraction (1/n) of the free space. Such a
 /// disk is filled by other files, as on a laptop, and moves make no difference to it.
 pub(crate) const LITTLE_DIVISOR: u64 = 10;
-/// A device that is at least this busy takes over no writes from one that is less busy.
+/// Writes are not moved to a device with at least this utilization from a device that is less busy.
 pub(crate) const BUSY_PERCENT: u8 = 50;
 
 impl Disk {
@@ -65,8 +65,7 @@ impl Model<'_> {
         self.items[item].nodes.iter().filter(is_mate).count()
     }
 
-    /// Whether a replica that moves shares its new rack with no more replicas of its partition than it did its old
-    /// rack.
+    /// Whether the rack of `to` holds at most as many of the partition's other replicas as the rack of `from`.
     pub(crate) fn keeps_spread(&self, item: usize, from: usize, to: usize) -> bool {
         self.nodes[from].rack == self.nodes[to].rack
             || self.rack_mates(item, to, from) <= self.rack_mates(item, from, from)

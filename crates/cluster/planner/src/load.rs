@@ -21,7 +21,7 @@ const BAND_PERCENTS: [u64; 2] = [1, 10];
 const WORK_MAX: usize = 400_000;
 /// Exchanges try the partitions that have at least this fraction (1/n) of their broker's load.
 const HEAVY_DIVISOR: u64 = 64;
-/// The most steps that a stage tries which first make the balance worse ([`detour`]).
+/// The most detours that a stage tries. A [`detour`] begins with a step that makes the balance worse.
 const DETOURS_MAX: usize = 16;
 /// Writes are moved off a device that is at least this busy, to devices that are at most half as busy.
 const SATURATED_PERCENT: u8 = 80;
@@ -47,8 +47,8 @@ pub(crate) fn balance(model: &mut Model<'_>, goal: Goal) {
     let steps = model.steps.len();
     model.attempt(|model| even(model, writes, percent));
     relieve_devices(model, writes);
-    // Moved replicas take leaderships along, so use the lower threshold after any. An imbalance that they leave just
-    // below the normal threshold would soon cross it through noise, and cause a second plan.
+    // Moving replicas also moves leaderships, so use the lower threshold if any replica has moved. Otherwise the moves
+    // could leave an imbalance just below the normal threshold, which noise would soon turn into a second plan.
     let leaders_percent = if model.steps.len() > steps { BALANCE_PERCENT } else { percent };
     model.attempt(|model| {
         let is_gain = even(model, shift(Measure::Sent, Role::Leader), leaders_percent);
@@ -57,8 +57,8 @@ pub(crate) fn balance(model: &mut Model<'_>, goal: Goal) {
     });
 }
 
-/// Moves replicas that send much, and moves others back to keep the writes even. Returns whether the sending has
-/// improved without upsetting the writes.
+/// Moves replicas with high outbound traffic, and moves others back to keep the writes even. Returns whether the sent
+/// bytes have become more even without unbalancing the written bytes.
 fn copy_senders(model: &mut Model<'_>, sends: Shift<'_>, writes: Shift<'_>, percent: u64) -> bool {
     let sent = model.levels(Measure::Sent, sends.nodes);
     let written = model.levels(Measure::Written, sends.nodes);
@@ -115,7 +115,7 @@ fn relieve_devices(model: &mut Model<'_>, writes: Shift<'_>) {
     }
 }
 
-/// Evens out one load as far as the search can. Returns whether that has gained `percent`.
+/// Evens out one measure as far as the search can. Returns whether the balance improved by at least `percent`.
 fn even(model: &mut Model<'_>, shift: Shift<'_>, percent: u64) -> bool {
     let before = model.levels(shift.measure, shift.nodes);
     if !model.matters(shift.measure) || !may_gain(&before, percent, 1) {

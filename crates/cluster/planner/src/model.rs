@@ -17,8 +17,8 @@ const COUNTED_PARTITIONS_MAX: usize = 8;
 const FIGURE_MAX: u64 = 1 << 44;
 /// A partition is idle if it has less than this fraction (1/n) of the average partition's load.
 const IDLE_DIVISOR: u64 = 50;
-/// Other stages must preserve the balance of a load from this fraction (1/n) of the rate at which it is balanced. The
-/// gap keeps stages from undoing each other's steps.
+/// Once a load exceeds `rate_min` divided by this number, other stages must not make it less even, although it is
+/// balanced only from `rate_min` on. The gap keeps stages from undoing each other's steps.
 const RESPECTED_DIVISOR: u64 = 4;
 
 pub(crate) type Nodes = SmallVec<[usize; 4]>;
@@ -91,7 +91,7 @@ pub(crate) struct Item<'a> {
     /// Whether all of the partition's replicas are in sync.
     pub(crate) is_whole: bool,
     pub(crate) is_measured: bool,
-    /// The first this many of `nodes` had their replica before the plan. The rest are new.
+    /// `nodes[..kept]` had their replica before the plan. The rest are new.
     kept: usize,
 }
 

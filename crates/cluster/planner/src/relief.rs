@@ -53,8 +53,8 @@ fn relieve(model: &mut Model<'_>, from: usize, volume: Option<usize>, disk: Disk
     // If other files fill the disk, even an empty replica has to leave before it can be written to.
     let free_at_best = disk.free_bytes.saturating_add(leaving + held_bytes);
     let stays_full = free_at_best < WRITABLE_BYTES_MIN.min(disk.total_bytes / 100);
-    // Move nothing unless the broker holds well over the amount below which `Node::has_room` ignores the disk limits.
-    // Otherwise replicas would move back.
+    // `Node::has_room` ignores the disk limits of a broker that holds little data, so balancing could move replicas
+    // back to it. Move replicas off only if the broker holds twice that amount.
     let holds_enough = held_bytes > disk.free_bytes / LITTLE_DIVISOR * 2;
     if held.is_empty() || disk.excess(DISK_FILLING_PERCENT) <= leaving || !(stays_full || holds_enough) {
         return None;

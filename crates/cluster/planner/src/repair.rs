@@ -87,8 +87,8 @@ fn new_replica(model: &Model<'_>, item: usize, replaced: Option<usize>) -> Resul
     best.ok_or(Obstacle::NoRoom)
 }
 
-/// Returns the sort key for `node` as the receiver of a role, lowest first: its load if the partition would add to
-/// that, then its counts.
+/// Returns a sort key that ranks `node` as the receiver of a replica or leadership; lower is better. It compares the
+/// node's load first (unless the partition is idle), then its counts.
 pub(crate) fn burden(
     model: &Model<'_>,
     item: usize,
@@ -119,7 +119,7 @@ pub(crate) fn best_step(
     steps.filter(|step| model.allows(*step)).min_by_key(|step| (burden(model, item, role, step.to), step.to))
 }
 
-/// Separates replicas that needlessly share a rack. Does nothing while some open broker names no rack, since it is then
+/// Separates replicas that needlessly share a rack. Does nothing if an open broker has no rack, since it is then
 /// unknown which brokers share one.
 pub(crate) fn spread_over_racks(model: &mut Model<'_>) {
     if model.open.iter().any(|node| model.nodes[*node].broker.rack.is_none()) {

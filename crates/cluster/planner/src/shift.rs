@@ -105,7 +105,7 @@ impl Shift<'_> {
         levels
     }
 
-    /// Returns the step to the first of `takers` that may take.
+    /// Returns the step to the first of `takers` that is allowed to receive the replica or leadership.
     pub(crate) fn first_step(
         &self,
         model: &Model<'_>,
@@ -174,8 +174,8 @@ impl Shift<'_> {
         model.steps.len() > steps
     }
 
-    /// Returns the offers that some taker could accept without exceeding the giver's `ceiling`. For a leadership that
-    /// must be a follower, and for a replica a broker in an allowed rack.
+    /// Returns the offers that some taker could accept without exceeding the giver's `ceiling`. The taker of a
+    /// leadership must be a follower, and the taker of a replica must be in an allowed rack.
     fn promising_offers(
         &self,
         model: &Model<'_>,
@@ -216,9 +216,9 @@ pub(crate) fn average(levels: &[u64]) -> u64 {
     levels.iter().sum::<u64>() / levels.len().max(1) as u64
 }
 
-/// Whether going from the sorted levels `before` to `after` is a gain. It is if some level falls by `percent`, or rises
-/// by twice as much, as that of a new broker does. The change must be at least `least`, and the percentage is of the
-/// level or of the average, whichever is higher.
+/// Whether going from the sorted levels `before` to `after` is worth the moves: some level falls by `percent`, or rises
+/// by twice that (for example on a new broker). The percentage refers to the level or the average, whichever is higher.
+/// The absolute change must be at least `least`, unless the level was 0.
 pub(crate) fn gains(before: &[u64], after: &[u64], percent: u64, least: u64) -> bool {
     let average = average(before);
     before.iter().zip(after).any(|(&before, &after)| {

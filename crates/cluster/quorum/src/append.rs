@@ -62,7 +62,7 @@ impl Quorum {
 
     /// Releases the lock and starts the pending work: the `quorum-state` write, a log sync, and the next piece of a
     /// long task (applying many records, or deciding a command of several steps). No sync is started while one is
-    /// running, because that one goes on to cover the new appends. All of this runs on other threads, because the
+    /// running, because the running job syncs again for new appends. All of this runs on other threads, because the
     /// calling thread may serve heartbeats and the disk may hang.
     pub(super) fn settle(&self, mut state: Locked<'_, MemberState>) {
         let is_due = !state.is_continuing && (state.can_apply_more() || state.can_decide_more());

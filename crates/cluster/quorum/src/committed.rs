@@ -35,7 +35,7 @@ pub struct Committed {
 }
 
 impl MemberState {
-    /// Whether committed records wait to be applied, and no action of raft has to come first.
+    /// Whether committed records remain to be applied, and raft's actions are not blocked on the disk.
     pub(super) fn can_apply_more(&self) -> bool {
         self.builder.end() < self.committed && !self.is_blocked()
     }

@@ -74,7 +74,7 @@ impl Contacts {
         if all { asked.first().cloned() } else { None }
     }
 
-    /// The controllers that did not answer, or refused, as text; empty if there is nothing to report.
+    /// Describes the controllers that did not respond or that refused this node. The text is empty if there are none.
     pub fn complaints(&self) -> String {
         let mut text = String::new();
         for ((host, port), contact) in &*self.0.lock() {

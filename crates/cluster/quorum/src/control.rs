@@ -253,7 +253,7 @@ impl Quorum {
         });
     }
 
-    /// Runs the preferred leader elections when they are due. If one round leaves partitions over, the next round is
+    /// Runs the preferred leader elections when they are due. If a round cannot cover all partitions, the next round is
     /// due at once.
     fn elect_preferred(&self, state: &mut MemberState) {
         let now = self.env.elapsed();

@@ -121,9 +121,9 @@ fn open_from_snapshot(boot: &Boot, whole: &Open, snapshot: SnapshotId) -> Result
     Ok(has_epochs.then_some(log))
 }
 
-/// Truncates the log's last epoch if it is above the one in `quorum-state`, unless there is only one voter. Such an
-/// epoch can only be damage, since the checksum does not cover a batch's epoch. Returns whether this node must catch up
-/// before it votes.
+/// Truncates the log's last epoch if it is above the epoch in `quorum-state`, unless there is only one voter. A higher
+/// epoch means corruption, which verification misses because the checksum does not cover a batch's epoch. Returns
+/// whether this node must catch up before it votes.
 pub(super) fn truncate_unknown_epoch(
     boot: &Boot,
     store: &Store,

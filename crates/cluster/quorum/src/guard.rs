@@ -24,8 +24,8 @@ impl MemberState {
         };
         let is_accepted = match self.relation(history.and_then(History::decode).as_ref()) {
             Relation::Same | Relation::Newer => true,
-            // The peer has not learned of the quorum recovery yet. Raft answers its stale epoch with the current one,
-            // which tells it.
+            // The peer has not learned of the quorum recovery yet. Let a request with a stale epoch through: raft
+            // responds with the current epoch, from which the peer learns of the recovery.
             Relation::Older => epoch.is_none_or(|epoch| epoch < self.raft.epoch()),
             Relation::Different => false,
         };

@@ -2,7 +2,7 @@
 //! acks=1 is lost.
 //!
 //! A command that would take a partition from a running leader is deferred. The response to that leader's next
-//! heartbeat names the partition. From then on the leader acknowledges only records that its followers have, and it
+//! heartbeat lists the partition. From then on the leader acknowledges only records that its followers have, and it
 //! reports "ready" once they also have everything that it acknowledged before. The command is decided, on the state at
 //! that time, once all of its leaders are ready or its deadline has passed.
 //!
@@ -10,7 +10,7 @@
 //! pile up meanwhile may be reordered when they are retried. To keep that time short, all leaders of a command start
 //! their handovers together, when the last of their heartbeats is due.
 //!
-//! This state is only in memory. Other commands go on meanwhile, and fencing never waits for a handover. If no election
+//! This state is only in memory. Other commands are not blocked, and fencing never waits for a handover. If no election
 //! follows, the leader ends its handover after a timeout.
 
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Tells whether two copies of the metadata log have the same history (docs/design/quorum-recovery.md).
+//! Detects whether two copies of the metadata log have the same history (docs/design/quorum-recovery.md).
 //!
 //! Raft assumes that two logs with a record of the same epoch and offset are equal up to that record. This no longer
 //! holds once controllers have lost their disks or were restored from backups, since they then reuse epochs. Each

@@ -1,4 +1,4 @@
-//! Read-only views of the quorum's state, for [`crate::Inspection`].
+//! Read-only views of the quorum's state, for inspecting a running node.
 
 use bytes::Bytes;
 use chronik_log::LogError;

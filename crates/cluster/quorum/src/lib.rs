@@ -106,7 +106,7 @@ pub struct Quorum {
     tasks: Arc<Tasks>,
     this: Weak<Quorum>,
     peers: Arc<Peers>,
-    /// The cluster's clocks, by which the controller dates its decisions.
+    /// The cluster's clocks, from which the controller takes the timestamps of its decisions.
     pub clocks: Arc<Clocks>,
     image: ArcSwap<MetadataImage>,
     /// Notified when raft's role or leader changes, or this node becomes the active controller.
@@ -260,8 +260,8 @@ impl Quorum {
         Ok(quorum)
     }
 
-    /// Locks the state. A large atomic change holds the lock for long, and the tasks that wait for it must not occupy
-    /// the threads that serve clients.
+    /// Locks the state. A large atomic change can hold the lock for a long time, so after a short wait this moves the
+    /// thread's other tasks to another thread before it blocks.
     fn lock(&self) -> Locked<'_, MemberState> {
         let state = self.state.try_lock_for(LOCK_WAIT_MAX);
         state.unwrap_or_else(|| blocking::in_place(&*self.env, || self.state.lock()))

@@ -24,15 +24,15 @@ use chronik_wire::messages::ApiVersionsRequest;
 
 use super::{MemberState, Quorum};
 
-/// The backoff between two connection attempts. A healthy connection is replaced after the maximum pause. That is
-/// before the broker would close it for not authenticating, and it checks that new connections still get through.
+/// The backoff between two connection attempts. A healthy connection is replaced after the maximum pause, before the
+/// broker would close it for not authenticating. Reconnecting also checks that new connections still get through.
 const PAUSE: Backoff = Backoff::from_millis(2, 5000);
 /// How long a connection may take to open. It grows, so that a distant host can answer too.
 const OPENING_TIMEOUT: Backoff = Backoff::from_millis(100, 10_000);
 /// A refused connection is attributed to the process's exit only if the previous connection closed at most this long
 /// before.
 const EXIT_MAX: Duration = Duration::from_secs(1);
-/// The first version of ApiVersions that names the cluster and the broker.
+/// The first version of ApiVersions whose request carries the expected cluster id and node id.
 const IDENTIFYING_VERSION: i16 = 5;
 
 /// The state of a broker's listener, as seen by this voter.

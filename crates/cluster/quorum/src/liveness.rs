@@ -20,8 +20,8 @@ const CLOSED_MAX: Duration = Duration::from_secs(3);
 /// A live Chronik broker finds a new controller within this time, however short the failure timeout is.
 const FIRST_HEARTBEAT_MAX: Duration = Duration::from_millis(1500);
 
-/// Whether a registering process has a log directory or an address of the registered one, and so has taken its place.
-/// Otherwise it may be a second process with the same node id.
+/// Whether a registering process shares a log directory or an address with the registered process, and so replaces it.
+/// Otherwise it may be a second live process with the same node id.
 pub(super) fn succeeds(new: &RegisterBroker, known: &Broker) -> bool {
     let has_address =
         |host: &str, port| known.endpoints.iter().any(|at| *at.host == *host && at.port == port);

@@ -33,8 +33,8 @@ pub fn changes(timestamp: Millis, changes: &[Change]) -> BatchBuilder {
     builder
 }
 
-/// The batches of a decision: one, unless its changes are many and any prefix of them is a valid outcome. The changes
-/// of one partition stay together if they are adjacent.
+/// Builds the batches of a decision. There is only one, unless the decision has many independent changes, so that any
+/// prefix of them is a valid outcome. Adjacent changes to the same partition stay in one batch.
 pub(crate) fn divided(timestamp: Millis, changes: &[Change]) -> Vec<BatchBuilder> {
     let is_independent = |change: &Change| {
         matches!(

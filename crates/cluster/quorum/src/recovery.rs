@@ -28,7 +28,7 @@ use super::{features, snapshots, vote};
 /// The first word of an exported copy.
 const EXPORT_MAGIC: &str = "chronik-metadata-1";
 
-/// The cluster's metadata, as far as one node has it.
+/// One node's copy of the cluster's metadata, which may be incomplete.
 #[derive(Clone, Debug, Default)]
 pub struct MetadataCopy {
     /// The cluster state, including the log's last records, whether or not they were committed.
@@ -45,7 +45,7 @@ pub struct MetadataCopy {
 }
 
 impl MetadataCopy {
-    /// Reads the snapshots and segments in `dir`, without the batch that holds offset `until` and all after it.
+    /// Reads the snapshots and segments in `dir`. Stops before the batch that holds offset `until`.
     ///
     /// # Errors
     /// The folder cannot be listed.
@@ -157,7 +157,7 @@ impl MetadataCopy {
     /// Reads what [`MetadataCopy::export`] has written to `path`, and returns its cluster id too.
     ///
     /// # Errors
-    /// `Corrupt`: the bytes are something else, or incomplete.
+    /// `Corrupt` if the bytes are not an export, or are incomplete.
     pub fn import(path: &Path, bytes: &[u8]) -> Result<(MetadataCopy, String), LogError> {
         let parse = || {
             let at = bytes.iter().position(|byte| *byte == b'\n')?;
@@ -203,7 +203,7 @@ impl MetadataCopy {
     /// `awaited`. Returns the backup folder with the former files, if there were any.
     ///
     /// # Errors
-    /// As [`MetadataCopy::plan`]; a file cannot be written. It can then be repeated.
+    /// As [`MetadataCopy::plan`], or a file cannot be written. The call is safe to retry.
     pub fn recover(
         &self,
         (disk, dir, bounds): (&dyn Disk, &Path, &LogBounds),
@@ -237,7 +237,7 @@ impl MetadataCopy {
 /// were any files.
 ///
 /// # Errors
-/// A file cannot be written or removed. It can then be repeated.
+/// A file cannot be written or removed. The call is safe to retry.
 pub fn set_aside(
     disk: &dyn Disk,
     dir: &Path,

@@ -136,8 +136,8 @@ impl Quorum {
         self.fence_expired(state);
     }
 
-    /// On the quorum leader, returns the latest time, on the monotonic clock, at or after which a majority of the
-    /// voters has fetched. That majority cannot have started counting the leader's silence before then.
+    /// On the quorum leader, returns the latest monotonic time since which a majority of the voters has fetched. None
+    /// of those voters can have started counting the leader's silence before that time.
     pub fn last_majority_contact(&self) -> Option<Duration> {
         let quorum = self.describe()?;
         let now = self.env.elapsed();

@@ -2,7 +2,7 @@
 //! counts them.
 //!
 //! An unclean election may lose acknowledged records, and so may a disk that comes back empty. A config key that has no
-//! effect here is accepted, as Kafka's tools expect, but logged so that the user can find out.
+//! effect in Chronik is accepted, as Kafka's tools expect, but logged so that the user can find out.
 
 use chronik_config::{Concern, Scope, concern, find};
 use chronik_metadata::cluster::{ClusterState, ResourceKind};
@@ -28,7 +28,7 @@ impl Warnings {
         }
     }
 
-    /// Counts the partitions that may have lost records, and logs how many of them were not named.
+    /// Counts the partitions that may have lost records, and logs how many of them got no warning of their own.
     pub(super) fn finish(self, unclean_elections: &Counter) {
         unclean_elections.inc_by(self.partitions as u64);
         if self.partitions > NAMED_MAX {
@@ -42,7 +42,7 @@ impl Warnings {
     fn note_partition(&mut self, state: &ClusterState, record: &PartitionChangeRecord) {
         let Some(topic) = state.topic(record.topic_id) else { return };
         let Some(before) = topic.partition(record.partition_id) else { return };
-        // The last leader may have lost records in its crash. Electing it without proof is a risk unless it is alone.
+        // The last leader may have lost records in its crash, so warn about electing it unless it is the only replica.
         let is_unproven =
             record.leader_recovery_state == 1 && record.leader.0 >= 0 && before.replicas.len() > 1;
         let leader = if is_unproven { Some(record.leader) } else { before.unclean_leader(record) };
@@ -82,7 +82,7 @@ fn warn_of_config(record: &ConfigRecord) {
 
 /// Returns a message if the setting has no effect. Values that may be passwords are hidden.
 fn ignored(scope: Scope, name: &str, value: &str) -> Option<String> {
-    // Stored state is no setting, and the search for a similar key would cost more than applying the record.
+    // Skip the controller's own state keys: they are not settings, and the search for a similar key is expensive.
     if chronik_config::stored::is_key(name) {
         return None;
     }

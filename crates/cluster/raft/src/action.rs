@@ -34,7 +34,7 @@ pub enum Action {
     Respond {
         /// The token of the request being answered.
         token: Token,
-        /// The response. For Fetch and FetchSnapshot it only names the range to read; the shell adds the bytes.
+        /// The response. For Fetch and FetchSnapshot it holds only the range to read; the shell adds the bytes.
         response: RaftResponse,
     },
     /// Append to the log without waiting for the disk. The shell starts a sync, and reports

@@ -33,8 +33,8 @@ pub struct Inspection {
     pub snapshot: Option<SnapshotId>,
     /// Whether its log was damaged and may lack acknowledged records, so that it does not vote.
     pub has_lost_log: bool,
-    /// The number of proposals refused because this node was not the leader. Always 0 if the shell proposes only while
-    /// it leads.
+    /// The number of proposals refused because this node was not the leader. Always 0 if the caller proposes only while
+    /// this node leads.
     pub refused_proposals: u64,
 }
 

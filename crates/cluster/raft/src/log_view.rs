@@ -1,6 +1,6 @@
 //! The state machine's in-memory mirror of the log's metadata: offsets, epochs and voter sets.
 //!
-//! The shell describes the log once, at startup. From then on the state machine itself decides every append and
+//! The I/O layer describes the log once, at startup. From then on the state machine itself decides every append and
 //! truncation, so mirror and log agree as long as all actions are carried out.
 
 use std::fmt;
@@ -43,9 +43,9 @@ pub struct EpochStart {
     pub start_offset: Offset,
 }
 
-/// The log as it was found on disk. All of it must be durable. The shell must sync it before the state machine starts,
+/// The log as it was found on disk. All of it must be durable. The caller must sync it before the state machine starts,
 /// because after a process crash the page cache may hold records that are not on disk. If the log ends before the
-/// latest snapshot, the shell must first replace it with an empty log that starts at the snapshot's end.
+/// latest snapshot, the caller must first replace it with an empty log that starts at the snapshot's end.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct LogState {
     /// The first offset that the log still holds.
@@ -58,10 +58,10 @@ pub struct LogState {
     pub committed: Offset,
     /// The epochs in the log, ascending.
     pub epochs: Vec<EpochStart>,
-    /// The latest snapshot, if there is one (after `kafka-storage format --standalone`: 0/e0).
+    /// The latest snapshot, if there is one. `kafka-storage format --standalone` writes one at offset 0 and epoch 0.
     pub snapshot: Option<SnapshotId>,
-    /// Each `kraft.version` record with its offset: the one of the snapshot (offset: the snapshot's end offset - 1)
-    /// and those of the log's control batches.
+    /// Each `kraft.version` record in the snapshot or the log, with its offset. The snapshot's record gets the offset
+    /// just before the snapshot's end.
     pub kraft_versions: Vec<(Offset, i16)>,
     /// Each voters record with its offset, as for `kraft_versions`.
     pub voter_sets: Vec<(Offset, VoterSet)>,

@@ -1,8 +1,8 @@
 //! AddRaftVoter (80), RemoveRaftVoter (81), UpdateRaftVoter (82) and the upgrade of `kraft.version` (KIP-853).
 //!
-//! One change at a time, and only after this leader's epoch has begun to commit: any two consecutive voter sets
-//! then share a majority. A voter set is in force as soon as its record is in the log. A leader that removed itself
-//! continues until the removal is committed, without counting itself.
+//! The leader makes one change at a time, and only after it has committed a record in its own epoch. The majorities of
+//! consecutive voter sets then always overlap. A voter set takes effect as soon as its record is in the log. A leader
+//! that removed itself keeps leading until the removal is committed, but no longer counts toward the majority.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The quorum's requests and responses as plain data; the shell translates them to and from Kafka's schemas.
+//! The quorum's requests and responses as plain data. The shell (the I/O layer) converts them to and from Kafka's.
 //!
 //! Each struct is the part of the Kafka message that is about `__cluster_metadata`-0. The shell passes the cluster id
 //! separately. In an inbound response, `error` is the top-level error if that is set, and otherwise the partition's.
@@ -202,7 +202,7 @@ pub struct FetchResponse {
 pub enum Records {
     /// No records.
     Empty,
-    /// Going out: the shell reads the log from `from` up to, not including, `to`; at most `max_bytes`, but at
+    /// Outbound: the shell reads the log from `from` up to, not including, `to`; at most `max_bytes`, but at
     /// least one batch.
     Read {
         /// The first offset.
@@ -212,7 +212,7 @@ pub enum Records {
         /// The size limit in bytes.
         max_bytes: u32,
     },
-    /// Coming in: the whole batches that arrived, checksums already verified.
+    /// Inbound: the whole batches that arrived, with their checksums already verified.
     Batches(Vec<FetchedBatch>),
 }
 
@@ -270,7 +270,7 @@ pub struct FetchSnapshotResponse {
     pub size: u64,
     /// The byte position of the chunk in the snapshot.
     pub position: u64,
-    /// Going out: how many bytes to read at most.
+    /// Outbound: how many bytes to read at most.
     pub max_bytes: u32,
     /// Inbound: the chunk. Outbound: empty, and the shell reads it from the file.
     pub bytes: Bytes,
@@ -318,7 +318,7 @@ pub struct Ack {
     pub message: Option<String>,
 }
 
-/// The part of ApiVersions that matters here.
+/// The fields of an ApiVersions response that raft needs.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ApiVersionsResponse {
     /// The error code, or `NONE`.

@@ -13,13 +13,13 @@ pub struct RaftOptions {
     pub node_id: NodeId,
     /// `directory.id` of the metadata log's directory.
     pub directory_id: DirectoryId,
-    /// `cluster.id`; a request that names another is refused with `INCONSISTENT_CLUSTER_ID`.
+    /// `cluster.id`. A request with a different cluster id is refused with `INCONSISTENT_CLUSTER_ID`.
     pub cluster_id: Arc<str>,
     /// Whether this node can vote at all (`process.roles` has `controller`). A broker only observes.
     pub can_vote: bool,
     /// The listener that quorum members call each other on (first of `controller.listener.names`).
     pub listener: Arc<str>,
-    /// This node's controller listeners, as other voters shall reach it.
+    /// This node's advertised controller listeners.
     pub endpoints: Endpoints,
     /// `controller.quorum.voters`; empty if the voters are in the log (KIP-853).
     pub static_voters: VoterSet,

@@ -14,7 +14,7 @@ use crate::{RequestId, SnapshotId};
 /// Where a request goes: a node, or a bootstrap server whose node is not known.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Address {
-    /// The node's id; for the n-th `controller.quorum.bootstrap.servers` entry -2 - n, as in Kafka.
+    /// The node's id. As in Kafka, the entries of `controller.quorum.bootstrap.servers` get the ids -2, -3 and so on.
     pub id: NodeId,
     /// Host name or address.
     pub host: Arc<str>,

@@ -69,10 +69,10 @@ impl Raft {
         first_after(now, self.role_deadline(now).into_iter().chain(self.peers.next_deadline(now)))
     }
 
-    /// Whether this node may start an election. It must not be stopping, installing a snapshot or recovering a lost
-    /// log, and must be a voter or one whose removal is not known to be committed. A removed voter may be the only one
-    /// with the record that the remaining voters need (Ongaro's thesis, 4.2.2). Kafka's controllers do not start an
-    /// election in that case, so two of them can wait for each other forever.
+    /// Whether this node may start an election. It must be a voter, and must not be stopping, installing a snapshot or
+    /// recovering a lost log. A removed voter also qualifies until it knows that its removal is committed, because it
+    /// may be the only node with the record that the remaining voters need (Ongaro's thesis, 4.2.2). Kafka's
+    /// controllers do not start an election in that case, so two of them can wait for each other forever.
     fn may_start_election(&self) -> bool {
         let may_vote = self.options.can_vote && !self.stopping && self.installing.is_none();
         let may_vote = may_vote && self.next_epoch().is_some() && !self.has_lost_log;

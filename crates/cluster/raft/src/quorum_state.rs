@@ -59,7 +59,7 @@ impl QuorumState {
     /// Reads the file's content. Unknown members are skipped, absent ones have Kafka's defaults.
     ///
     /// # Errors
-    /// When it is not such an object, or from a future version.
+    /// The text is not valid `quorum-state` JSON, or has an unknown `data_version`.
     pub fn from_json(text: &str) -> Result<QuorumState, QuorumStateError> {
         let members: Map<String, Value> = serde_json::from_str(text.trim())
             .map_err(|_| QuorumStateError::Malformed("it is not the JSON that Kafka writes"))?;

@@ -71,7 +71,7 @@ pub struct Raft {
     pub(crate) leader_endpoints: Endpoints,
     pub(crate) peers: Peers,
     pub(crate) rng: Rng,
-    /// The snapshot that the shell is installing. The log must not change meanwhile.
+    /// The snapshot that the I/O layer is installing. The log must not change meanwhile.
     pub(crate) installing: Option<SnapshotId>,
     pub(crate) stopping: bool,
     /// Whether the log was damaged and may lack records that this node acknowledged.

@@ -86,7 +86,7 @@ pub(crate) struct Following {
     /// Whether a fetch has succeeded since this node became a follower, which shows that the leader is alive. Cleared
     /// when the leader is gone or resigns.
     pub(crate) has_fetched: bool,
-    /// The highest high watermark that the leader has named.
+    /// The highest high watermark that the leader has reported.
     pub(crate) leader_high_watermark: Offset,
     /// The snapshot that is being fetched, and the byte position of its next chunk.
     pub(crate) snapshot: Option<(SnapshotId, u64)>,

@@ -150,7 +150,7 @@ impl Raft {
         self.change_role(self.state, role, reason);
     }
 
-    /// Applies the epoch and leader named in a message. `from_leader` says whether the leader itself sent it.
+    /// Applies the epoch and leader that a message reports. `from_leader` is true if the leader itself sent it.
     ///
     /// Returns false if the message must be ignored: its epoch is stale or the maximum, or it names a second leader for
     /// the current epoch.
@@ -176,8 +176,8 @@ impl Raft {
                 Some(leader) if !own && !endpoints.is_empty() => {
                     self.become_follower(now, epoch, leader, endpoints);
                 }
-                // No reachable leader. If the message names this node, it led an epoch that it has no record of, and
-                // must not vote in it.
+                // There is no reachable leader. If the reported leader is this node, it has led an epoch that it has no
+                // record of. Keep the leader's id, so that this node does not vote in that epoch.
                 _ => self.become_unattached(now, epoch, leader),
             }
             return true;

@@ -3,8 +3,8 @@
 //! A node votes for at most one candidate per epoch, only while no leader is known, and only if the candidate's log is
 //! not behind its own (a node that lost its log votes only in a static quorum of two, without comparing logs). A
 //! pre-vote is not binding, and is granted only by nodes that do not hear from a leader. Replicas outside the local
-//! voter set get votes too, since the local set may be out of date. Of two voters whose pre-votes cross, the one with
-//! the higher id waits for a while, so that they do not split the vote.
+//! voter set get votes too, since the local set may be out of date. If two voters start pre-votes at the same time, the
+//! one with the higher id waits for a while, so that they do not split the vote.
 
 use std::time::Duration;
 

@@ -22,7 +22,7 @@ type Key = (TopicId, SegmentId);
 pub(crate) struct CatalogRules {
     /// Only the deletions that finished before this time are compacted.
     deleted_before: Millis,
-    /// The last offset of the pass. Its record stays, for readers that wait until they have seen the log's last record.
+    /// The last offset of the pass. Its record is always kept, because readers may wait to see the log's last record.
     last: Offset,
     /// The segments that exist so far, each with whether its deletion has begun.
     existing: SortedMap<Key, bool>,

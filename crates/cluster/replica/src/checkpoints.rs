@@ -109,7 +109,8 @@ impl Checkpoints {
             for partition in rest {
                 partition.mark(Work::Checkpoint);
             }
-            // A bare log has no recovery point, so only its bounds can reveal a loss after a power failure.
+            // Sync the log bounds. A bare log (a small log without index files) has no recovery point, so only its
+            // bounds can reveal a loss after a power failure.
             if !data.is_unusable()
                 && let Err(error) = data.bounds.sync()
             {
@@ -132,9 +133,9 @@ impl Checkpoints {
         }
     }
 
-    /// Writes the summaries of the bare logs that have changed, if the node keeps logs bare. Call this after a journal
-    /// was emptied: while a log has journal entries, a replay would rewrite its segment and make the summary stale.
-    /// Blocks.
+    /// Writes the summaries of the [bare](chronik_log::Log::is_bare) logs that have changed, if the node has many
+    /// partitions. Call this after a journal was emptied: while a log has journal entries, a replay would rewrite its
+    /// segment and make the summary stale. Blocks.
     pub fn summarize(&self) {
         if self.partitions.count() <= FEW_BARE_LOGS {
             return;
@@ -203,8 +204,7 @@ impl Checkpoints {
         }
     }
 
-    /// Writes the checkpoint files of the directory with index `at`, as far as they have changed. An error is also
-    /// reported to the directory.
+    /// Writes those checkpoint files of directory `at` that have changed. An error is also reported to the directory.
     pub(crate) fn write_in(&self, at: usize) -> Result<(), LogError> {
         let dir = &self.dirs[at];
         let _turn = dir.checkpointing.lock();
@@ -236,8 +236,8 @@ impl Checkpoints {
         written
     }
 
-    /// Brings the directory's entries up to date. Returns the unlisted logs, whose marker files can be removed once the
-    /// entries are written.
+    /// Brings the directory's entries up to date. Returns the logs that the checkpoint files do not list yet. Each has
+    /// a marker file that says so, which can be removed once the entries are written.
     fn update_entries(&self, at: usize) -> Vec<(Arc<Partition>, LogCheckpoint)> {
         let changed = {
             // Sort the changed partitions by directory, and take only this directory's. Locking a partition of another

@@ -88,7 +88,7 @@ impl DirtyLogs {
         }
     }
 
-    /// Returns the dirtiest log, with its dirty ratio, among those whose being due for compaction equals `is_due`.
+    /// Returns the dirtiest log and its ratio. `is_due` selects the logs that are due for compaction, or the rest.
     fn dirtiest(&mut self, is_due: bool, partitions: &Partitions) -> Option<(Arc<Partition>, f64)> {
         loop {
             let last = self.by_rank.range(..=((is_due, u64::MAX), NO_KEY)).next_back();
@@ -336,8 +336,8 @@ fn begin(
     if is_catalog(&partition) {
         let deleted_before = Millis(now.0.saturating_sub(partition.settings().log.delete_retention_ms));
         cleaning.judge_by(Box::new(CatalogRules::new(deleted_before, range.first_uncleanable)));
-        // Keep all tombstones. Another replica may have the record of a segment's upload, and must still be able to
-        // fetch that of its deletion from this one.
+        // Unless all replicas are in step, keep all tombstones. Another replica may have a segment's upload record,
+        // and must still be able to fetch the deletion record from this replica.
         if !(cleaner.is_in_step)(partition.topic_id, partition.name.partition) {
             cleaning.keep_deletes_from(Offset::ZERO);
         }

@@ -93,7 +93,7 @@ fn close_in(checkpoints: &Checkpoints, dir: &Dir) {
     }
 }
 
-/// Writes the summaries of the bare logs that have changed.
+/// Writes the summaries of the [bare](Log::is_bare) logs that have changed.
 fn summarize(dir: &Dir, logs: &mut [Log]) {
     let disk = &**dir.log_dir.files().disk();
     let changed = logs.iter_mut().filter(|log| log.needs_summary() && !dir.data.is_offline()).collect();

@@ -1,8 +1,8 @@
 //! The runtime state of one log directory (`log.dirs`). It goes offline when I/O on it fails.
 //!
 //! An offline directory stays offline until the process restarts, because its content is unknown. Its partitions answer
-//! KAFKA_STORAGE_ERROR. A full disk is not a failure: writes are refused until there is space again. Nor is a log whose
-//! folder is obstructed: only its partition goes offline.
+//! KAFKA_STORAGE_ERROR. A full disk is not a failure: writes are refused until there is space again. If a log's folder
+//! is *obstructed* (by a file with its name, or by wrong permissions), only that partition goes offline.
 
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
@@ -124,8 +124,9 @@ impl DataDir {
         })
     }
 
-    /// Must be called before a log here uses `settings`. If they acknowledge records before a sync, this is recorded
-    /// durably first, so that after a crash the broker does not claim to have lost nothing. Blocks the first time.
+    /// Must be called before a log in this directory uses `settings`. If they allow acknowledging unsynced records,
+    /// this records that fact durably, so that after a crash the broker knows that it may have lost data. Blocks the
+    /// first time.
     pub fn prepare_for(&self, settings: &Settings) {
         if !settings.durable_first()
             && let Err(error) = self.bounds.allow_unsynced_acks()
@@ -149,12 +150,12 @@ impl DataDir {
         &self.rounds[queue as usize]
     }
 
-    /// Returns how records here become durable under the present load.
+    /// Returns the directory's durability policy for the current load.
     pub fn policy(&self) -> Policy {
         self.policy_source.policy()
     }
 
-    /// The number of logs here that have batches and no files yet.
+    /// Returns the number of this directory's logs whose batches are only in the journal, with no files yet.
     pub(crate) fn uncreated_count(&self) -> usize {
         self.journal.as_deref().map_or(0, Journal::uncreated_count)
     }
@@ -206,9 +207,9 @@ impl DataDir {
         self.has_synced.swap(false, Ordering::Relaxed)
     }
 
-    /// Overwrites and syncs one byte of the file `sync-probe`, here and on the journal's device, so that the caller can
-    /// measure the latency. Errors are ignored: a disk that returns one is not hung, and [`DataDir::check`] finds it.
-    /// Blocks.
+    /// Overwrites and syncs one byte of the file `sync-probe`, in this directory and on the journal's device, so that
+    /// the caller can measure the latency. Errors are ignored: a disk that returns an error is not hung, and
+    /// [`DataDir::check`] detects it. Blocks.
     pub fn probe(&self) {
         for dir in self.journal.as_deref().and_then(Journal::device).into_iter().chain([&*self.path]) {
             let _ = self.overwrite(&dir.join(PROBE));
@@ -221,7 +222,7 @@ impl DataDir {
     }
 
     /// Takes the directory offline if it or its journal is gone, or is mounted read-only. With `writes`, also if a file
-    /// cannot be created and synced. A lack of space is left to the logs. Blocks.
+    /// cannot be created and synced. A full disk is ignored, because the logs' own writes detect it. Blocks.
     pub fn check(&self, writes: bool) {
         let attempt = |what, path: PathBuf, work: &dyn Fn(&Path) -> io::Result<()>| {
             if !self.is_offline()
@@ -351,7 +352,7 @@ impl DataDir {
         true
     }
 
-    /// The logs found to be obstructed since this was asked last.
+    /// Returns the logs found to be obstructed since the previous call.
     pub fn take_obstructed(&self) -> SortedSet<TopicPartition> {
         std::mem::take(&mut *self.newly_obstructed.lock())
     }
@@ -406,7 +407,7 @@ impl DataDir {
         is_new
     }
 
-    /// The logs found to be damaged since this was asked last.
+    /// Returns the logs found to be damaged since the previous call.
     pub fn take_damaged(&self) -> SortedMap<(TopicId, PartitionIndex), Offset> {
         std::mem::take(&mut *self.damaged.lock())
     }

@@ -1,8 +1,8 @@
 //! The move of one partition's log to another log directory of this broker, as blocking steps.
 //!
-//! A move copies until it has caught up. It then prepares all that can be done without pausing the partition: the log
-//! leaves the journal, and the destination's checkpoint files list it, so that a crash right after the switch needs no
-//! long recovery. The switch itself copies the last bytes and renames two folders.
+//! A move copies until it has caught up. Then, without pausing the partition, it takes the log out of the journal and
+//! adds it to the destination's checkpoint files, so that a crash right after the switch needs no long recovery. The
+//! switch to the new directory copies the last bytes and renames two folders.
 //!
 //! A move never harms its log: whatever fails, the log stays where it is. It does not fill the destination either.
 
@@ -56,7 +56,7 @@ enum Listed {
 pub enum Next {
     /// Copy more.
     Copy,
-    /// Hold the partition's syncs, and call [`Move::switch`].
+    /// Pause the partition's syncs, and call [`Move::switch`].
     Switch,
     /// Copy more after a pause.
     Wait,
@@ -184,8 +184,8 @@ impl Move {
         Ok((free < needed).then(|| format!("the destination has {free} bytes free, and needs {needed}")))
     }
 
-    /// Makes the copy the partition's log, if it is still nearly complete. The partition's syncs must be held. Calls
-    /// `resume` as soon as they may go on. `unique` is any fresh id. Returns as [`Move::step`] does.
+    /// Makes the copy the partition's log, if it is still nearly complete. The partition's syncs must be paused. Calls
+    /// `resume` as soon as they may continue. `unique` is any fresh id. Returns as [`Move::step`] does.
     pub fn switch(&self, unique: Uuid, resume: impl FnOnce()) -> (Next, u64) {
         let mut guard = self.copying.lock();
         let Some(Copying { future, listed: Listed::Yes(generation) }) = guard.as_mut() else {
@@ -229,8 +229,8 @@ impl Move {
         Next::Stop
     }
 
-    /// Ends the move, unless it has ended, and marks its folder as deleted. Returns that folder, to be removed. Waits
-    /// for a running step. `unique` is any fresh id.
+    /// Aborts the move if it is still in progress, and marks the copy's folder as deleted. Returns that folder, for the
+    /// caller to remove. Waits for a running step. `unique` is any fresh id.
     pub fn discard(&self, unique: Uuid) -> Option<PathBuf> {
         let mut guard = self.copying.lock();
         let copying = guard.take()?;

@@ -30,7 +30,7 @@ struct Open {
 }
 
 impl Partitions {
-    /// One partition, if it is here.
+    /// Returns a partition, if this broker has a replica of it.
     pub fn get(&self, topic: TopicId, index: PartitionIndex) -> Option<Arc<Partition>> {
         let open = self.open.read();
         open.slots.get(&(topic, index)).map(|slot| Arc::clone(&open.by_slot[*slot as usize]))

@@ -163,7 +163,7 @@ impl Schedule {
         deadlines.earliest = deadlines.earliest.min(at);
     }
 
-    /// Returns the first slot from `from` on that is marked or due at `now`, and removes what made it so.
+    /// Returns the first slot from `from` on that is marked or due at `now`, and clears its mark and expired deadline.
     pub(crate) fn pop(&mut self, work: Work, from: u32, now: Millis) -> Option<u32> {
         let blocks = self.blocks[work as usize].get_mut((from / BLOCK) as usize..)?;
         (from / BLOCK..).zip(blocks).find_map(|(number, block)| {

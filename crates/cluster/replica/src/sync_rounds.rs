@@ -28,10 +28,11 @@ pub(crate) trait Owner: Send + Sync {
     /// nothing to do for the log.
     fn begin_sync(&self, queue: Queue, now: Millis) -> Option<(SyncJob, u64)>;
 
-    /// Takes the log's sync lock, which is held while the job runs and until a failure is reported. Closing the log waits for it.
+    /// Takes the log's sync lock, which is held while the job runs and until any failure has been reported. Closing the
+    /// log waits for this lock.
     fn sync_lock(&self) -> MutexGuard<'_, ()>;
 
-    /// Takes the outcome of the job, and notes the log's bounds in memory.
+    /// Applies the outcome of the job, and records the log's bounds in memory.
     fn finish_sync(&self, synced: Synced);
 
     /// Completes the requests that have waited for the round. Returns the queue that the log must join next, if any.

@@ -17,7 +17,7 @@ use crate::partition::{Partition, PendingTruncation, Saved};
 struct Truncating<'a> {
     partition: &'a Arc<Partition>,
     pending: PendingTruncation,
-    /// Whether the disk had room for the batches that are removed.
+    /// Whether the disk had room to save a copy of the truncated batches.
     is_kept: bool,
     /// The permit for the truncation. Without one, the log stays as it is.
     permit: Option<Permit>,
@@ -26,7 +26,7 @@ struct Truncating<'a> {
 }
 
 /// Truncates each partition's log, unless its role has changed, and returns a result for each. Errors have been
-/// reported to the log's directory. No partition may be named twice. Blocks.
+/// reported to the log's directory. No partition may appear twice. Blocks.
 pub fn truncate_together(
     checkpoints: &Checkpoints,
     truncations: &[(Arc<Partition>, PendingTruncation)],
@@ -115,7 +115,7 @@ impl Truncating<'_> {
     }
 }
 
-/// Does `work` for each log. One that fails takes no further part.
+/// Runs `work` on each log, and removes the logs for which it fails from `logs`.
 fn step<'a>(
     logs: &mut Vec<Truncating<'a>>,
     mut work: impl FnMut(&mut Truncating<'a>) -> Result<(), LogError>,

@@ -36,7 +36,7 @@ pub struct PartitionFetch {
 /// fetch offset confirms them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cursor {
-    /// The offset after the records that were sent; -1 if there were none since the follower named where to start.
+    /// The offset after the records that were sent; -1 if none were sent since the follower set the starting offset.
     pub(crate) sent: Offset,
     /// Whether more than one response may have records before the follower lists the partition again.
     pub(crate) sends_ahead: bool,
@@ -81,7 +81,7 @@ impl LastFetch {
         self.0.arrived.store(nanos(now), Ordering::Release);
     }
 
-    /// Returns the time of the last fetch, in elapsed time.
+    /// Returns the time of the last fetch, on the monotonic clock.
     pub fn get(&self) -> Duration {
         Duration::from_nanos(self.0.arrived.load(Ordering::Acquire))
     }
@@ -92,7 +92,7 @@ impl LastFetch {
         self.0.answered.fetch_min(nanos(now), Ordering::AcqRel);
     }
 
-    /// Notes when a follower's fetch was answered. For a parked fetch, this is the latest time at which it will be.
+    /// Records when a follower's fetch was answered. For a parked fetch, `at` is its deadline.
     pub fn set_answered(&self, at: Duration) {
         self.0.answered.store(nanos(at), Ordering::Release);
     }

@@ -11,7 +11,7 @@
 //! Unlike in Kafka, an entry for `Group:NAME` applies to that group's members: the users who are declared to be in it,
 //! and those whose token names it.
 //!
-//! Two more rules are Chronik's own, and make an ACL for all topics or for a prefix mean less than in Kafka:
+//! Chronik adds two rules, under which a wildcard or prefix ACL grants less than it does in Kafka:
 //!
 //! - The change feed exposes ACLs, users and configurations. To read it without an ACL that names it exactly, a user
 //!   also needs DESCRIBE and DESCRIBE_CONFIGS on the cluster.

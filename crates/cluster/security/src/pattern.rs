@@ -10,7 +10,7 @@ use regex::Regex;
 #[derive(Clone, Debug)]
 pub(crate) struct Pattern {
     translation: Translation,
-    /// The anchored pattern, which matches whole texts.
+    /// The anchored pattern, which must match the entire input.
     whole: Regex,
     /// The unanchored pattern, which finds the parts to replace.
     anywhere: Regex,

@@ -34,7 +34,7 @@ const OF_CLIENTS: &[&str] = &[
 const OTHER_PREFIXES: &[&str] =
     &["KAFKA_LOG4J_", "KAFKA_JMX_", "KAFKA_JVM_", "KAFKA_GC_LOG_", "KAFKA_TOOLS_LOG4J_"];
 
-/// Where Kafka's image looks for the files that variables name.
+/// The directory in which Kafka's image looks up the file names given in variables.
 const SECRETS: &str = "/etc/kafka/secrets/";
 
 /// Variables of Kafka's image that name a file in [`SECRETS`], each with the config key that gets the file's path or

@@ -1,4 +1,4 @@
-//! Reads values from the API server of the Kubernetes cluster that the node runs in, as its pod's service account.
+//! Reads Secrets and node labels from the Kubernetes API server, authenticating as the pod's service account.
 
 use std::cell::RefCell;
 use std::fs;

@@ -75,7 +75,7 @@ pub fn load(arguments: &Arguments) -> Result<Loaded> {
 /// re-executes the program as their owner, so the caller must not have had any side effect yet.
 ///
 /// # Errors
-/// As [`load`]; or the container runs as another user than the owner.
+/// As [`load`]; or the container runs as a user other than the owner.
 pub fn load_as_owner(arguments: &Arguments) -> Result<Loaded> {
     load_prepared(arguments, |_, _| Ok(()))
 }
@@ -83,15 +83,15 @@ pub fn load_as_owner(arguments: &Arguments) -> Result<Loaded> {
 /// Like [`load_as_owner`], for a node that is to be formatted. `needs_id` is false if the command has a cluster id.
 ///
 /// # Errors
-/// As [`load_as_owner`]; or the node would be formatted beside data that is mounted in its container.
+/// As [`load_as_owner`]; or the node would be formatted although other data is mounted in its container.
 pub fn load_for_format(arguments: &Arguments, needs_id: bool) -> Result<Loaded> {
     load_prepared(arguments, |container, loaded| container.prepare_format(loaded, needs_id).map(drop))
 }
 
-/// Like [`load_as_owner`], for a node that starts.
+/// Like [`load_as_owner`], for a node that is about to start.
 ///
 /// # Errors
-/// As [`load_as_owner`]; or the node would start without data or settings that are mounted in its container.
+/// As [`load_as_owner`]; or the node would ignore data or settings that are mounted in its container.
 pub fn load_for_start(arguments: &Arguments) -> Result<Loaded> {
     load_prepared(arguments, Container::prepare_start)
 }
@@ -189,7 +189,7 @@ fn gather(
     Ok(Gathered { settings, repeated, jvm: JvmOptions::of(environment), has_builtin, container })
 }
 
-/// Renames the keys of tiered storage's plugins to their default prefixes, if the settings choose other prefixes.
+/// Rewrites tiered storage plugin keys that use a custom prefix, so that they use the default prefix.
 fn rename_plugin_keys(settings: &mut Settings) {
     for (key, usual) in PLUGIN_PREFIXES {
         let chosen = settings.get(key).map(|(prefix, _)| prefix.trim().to_owned());

@@ -1,4 +1,4 @@
-//! Lowers the defaults of the memory budgets to shares of the container's limit (docs/operate/capacity.md).
+//! Scales the default memory budgets down to fractions of the container's memory limit (docs/operate/capacity.md).
 //!
 //! The results become static settings, so DescribeConfigs shows them. What the operator has set is never changed.
 
@@ -11,7 +11,7 @@ const MIB: u64 = 1 << 20;
 const AMPLE_BYTES: u64 = 2048 * MIB;
 
 impl Loaded {
-    /// Fits the budgets that are not set into `limit` bytes. Returns the settings that it has made, as `key=value`.
+    /// Scales the unset budgets down for a memory limit of `limit` bytes. Returns the added settings as `key=value`.
     pub fn fit_memory(&mut self, limit: u64) -> Vec<String> {
         let number = |key: &str| {
             let text = self.file.get(key).map(String::as_str).or_else(|| find(Scope::Broker, key)?.default);

@@ -3,8 +3,8 @@
 //! `${file:/run/secrets/tls.properties:password}`, `${directory:/run/secrets:password}` and `${env:PASSWORD}`. Strimzi's
 //! provider for Secrets is here too, and one of our own for the labels of Kubernetes nodes.
 //!
-//! References are resolved once, at startup. A value that a configured provider does not have is an error, where Kafka
-//! would leave the reference unresolved. A reference to an unknown provider stays as it is.
+//! References are resolved once, at startup. It is an error if a configured provider does not have the value, whereas
+//! Kafka would leave the reference unresolved. A reference to an unknown provider is left unchanged.
 
 use std::fs;
 use std::path::Path;

@@ -1,8 +1,8 @@
 //! The credentials with which this process connects to one listener: its TLS keys, its OAuth token and its Kerberos
 //! tickets.
 //!
-//! Only the first connection waits for the identity provider, and only the first to each node for the KDC. From then on
-//! threads replace the token and the tickets in time. No network thread is blocked for either.
+//! Only the first connection waits for an OAuth token, and only the first connection to each node waits for a ticket.
+//! After that, background threads renew both before they expire. Fetching them never blocks a network thread.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -26,7 +26,7 @@ use crate::{clock, link};
 
 /// The longest connect timeout. A host that is up accepts or refuses a connection immediately.
 pub const CONNECT_TIMEOUT_MAX: Duration = Duration::from_secs(5);
-/// The largest response of a mirror's source. Fetches ask for 8 MiB, but a larger batch arrives whole.
+/// The largest response accepted from a mirror's source cluster. Fetches ask for 8 MiB, but one batch may be larger.
 const SOURCE_FRAME_BYTES_MAX: usize = 64 << 20;
 
 /// The credentials for one listener.
@@ -37,7 +37,7 @@ pub struct Identity {
     peer: Peer,
     tls: Material<ClientConfig>,
     token: OnceLock<Option<Arc<OwnToken>>>,
-    /// Held while credentials are fetched, so that a silent KDC occupies one thread, however many connections wait.
+    /// Held while credentials are fetched, so that an unresponsive KDC blocks one thread, not one per connection.
     fetching: Arc<Mutex<()>>,
 }
 
@@ -61,15 +61,15 @@ pub enum Renewal {
 }
 
 impl Identity {
-    /// Creates an identity that has read and fetched nothing yet. `listener` names it in the log.
+    /// Creates an identity without loading any credentials yet. `listener` is the name used in log messages.
     pub fn new(listener: &str, settings: Settings) -> Arc<Identity> {
         Identity::at(Peer::Own, listener, settings)
     }
 
-    /// Creates the identity of a client, whose settings never change, and reads its stores.
+    /// Creates the identity of a client, whose settings never change, and reads its key and trust stores.
     ///
     /// # Errors
-    /// They cannot be read.
+    /// The stores cannot be read.
     pub fn of_client(peer: Peer, settings: Arc<ListenerSecurity>) -> Result<Arc<Identity>> {
         let listener = if peer == Peer::Own { "the client's" } else { "a mirror's source" };
         let identity = Identity::at(peer, listener, Arc::new(move || Some(Arc::clone(&settings))));
@@ -90,7 +90,7 @@ impl Identity {
     /// Reads the key and trust stores, if the protocol has TLS.
     ///
     /// # Errors
-    /// They cannot be read.
+    /// The stores cannot be read.
     pub fn check_stores(&self) -> Result<()> {
         let settings = (self.settings)().filter(|settings| settings.protocol.has_tls());
         settings.map_or(Ok(()), |settings| self.tls.current(&settings.tls).map(drop))
@@ -110,7 +110,7 @@ impl Identity {
         assert!(self.token.set(Some(token)).is_ok(), "a token is given before the first login");
     }
 
-    /// Connects as a client does, with TLS if the protocol has it. No wait for the peer takes longer than `timeout`.
+    /// Connects to `host`, with TLS if the protocol uses it. `timeout` limits each connect attempt and the handshake.
     ///
     /// # Errors
     /// The host cannot be reached, or as [`Identity::encrypt`].
@@ -203,7 +203,7 @@ struct Login {
 }
 
 impl Login {
-    /// Waits until the token or the ticket is there. If the future is dropped, a fetch that has begun goes on.
+    /// Waits until the token or the ticket is available. Dropping the future does not cancel a fetch in progress.
     async fn fetch(&self, renewal: Renewal) -> Result<()> {
         let Identity { settings, tickets, token, fetching, .. } = &*self.identity;
         let needs_ticket = OwnTickets::is_needed(&self.settings);

@@ -19,7 +19,7 @@ use crate::tcp::{self, Meter};
 use crate::transport::Transport;
 
 /// The largest accepted response. An honest peer's response is bounded by the request; this limits the memory that a
-/// faulty one can claim. The first bytes of an HTTP response read as a length of about a gigabyte.
+/// faulty peer can claim. For example, the first bytes of an HTTP response parse as a length of about a gigabyte.
 pub(crate) const FRAME_BYTES_MAX: usize = 256 << 20;
 /// The start of a TLS alert record (version 3.x), which a TLS listener sends to a plaintext client.
 const TLS_ALERT: &[u8] = &[0x15, 3];
@@ -61,7 +61,7 @@ async fn connect(address: SocketAddr, receive_bytes: Option<u32>) -> io::Result<
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     socket.set_nodelay(true)?;
     tcp::keep_alive(&SockRef::from(&socket))?;
-    // The handshake fixes the window's scale, so the size must be set before it.
+    // The TCP window scale is negotiated in the handshake, so set the buffer size before connecting.
     if let Some(bytes) = receive_bytes {
         socket.set_recv_buffer_size(bytes)?;
     }
@@ -88,7 +88,7 @@ pub(crate) fn limited(
     })
 }
 
-/// Converts the error of a socket. A process that exits resets its connections.
+/// Converts a socket error. A refused, reset or broken connection gets `Hangup::Reset`, a sign that the peer exited.
 pub fn broken(stage: Stage, error: &io::Error) -> ConnectionError {
     let is_reset = matches!(
         error.kind(),
@@ -136,7 +136,8 @@ impl<T: Transport + Send> Link for Socket<T> {
                 self.incoming.give_back();
                 return Poll::Pending;
             };
-            // With TLS 1.3, a listener's refusal of our certificate arrives after the handshake. It is not transient.
+            // With TLS 1.3, a rejection of our certificate arrives after the handshake, as `InvalidData`. It is not
+            // transient, so do not report it as a transfer error.
             let failed = |error: io::Error| {
                 let is_invalid = error.kind() == ErrorKind::InvalidData;
                 broken(if is_invalid { Stage::Parse } else { Stage::Transfer }, &error)

@@ -86,8 +86,8 @@ impl<S: Side> Material<S> {
     /// Returns the rustls configuration to use now, reloading the stores if needed.
     ///
     /// # Errors
-    /// The stores cannot be loaded, and either there are no earlier ones or those cannot verify the client certificates
-    /// that are now required.
+    /// The stores cannot be loaded, and there is no fallback: no stores were loaded before, or the old stores cannot
+    /// verify the client certificates that are now required.
     pub fn current(&self, config: &TlsConfig) -> Result<Arc<S>> {
         let mut in_use = self.in_use.lock();
         let Some(known) = &mut *in_use else {

@@ -12,7 +12,7 @@ use chronik_wire::file_range::FileRange;
 
 const SLICES_MAX: usize = 64;
 
-/// How long a file range counts as cached after that was checked. A slow client may leave it waiting for minutes.
+/// How long to trust a check that a file range is in the page cache. A slow client may leave it queued for minutes.
 const CACHED_FOR: Duration = Duration::from_millis(100);
 
 /// The chunks that have yet to be written, in order.
@@ -80,8 +80,8 @@ impl Outbox {
         self.chunks.is_empty()
     }
 
-    /// Calls `write` with an outbox that holds only the first `count` bytes. Those that it does not write stay at the
-    /// front of this one.
+    /// Calls `write` with a temporary outbox that holds only the first `count` bytes. Bytes that are left unwritten
+    /// return to the front of `self`.
     pub(crate) fn with_first<R>(&mut self, count: usize, write: impl FnOnce(&mut Outbox) -> R) -> R {
         let mut first = Outbox { chunks: VecDeque::new(), bytes: count.min(self.bytes) };
         let mut missing = first.bytes;
@@ -126,8 +126,8 @@ impl Outbox {
         })
     }
 
-    /// Passes the first chunks to `write`, with whether a file range follows them, and removes as many bytes as it
-    /// reports written.
+    /// Calls `write` with the leading in-memory chunks and a flag that says whether a file range follows them. Removes
+    /// as many bytes as `write` reports written.
     ///
     /// # Errors
     /// `write` failed, in which case nothing is removed.

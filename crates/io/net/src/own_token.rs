@@ -55,7 +55,7 @@ impl OwnToken {
         Some(own)
     }
 
-    /// Holds a token that the caller has obtained, and keeps fresh with [`OwnToken::replace`].
+    /// Wraps a token that the caller has obtained. The caller must refresh it with [`OwnToken::replace`].
     pub fn given(token: Token) -> Arc<OwnToken> {
         Arc::new(OwnToken { newest: Mutex::new(Ok(token)), _alive: None })
     }

@@ -23,7 +23,7 @@ pub fn parse(bytes: &[u8]) -> Result<Properties> {
     Ok(entries.map(|entry| (entry.key, entry.value.trim().to_owned())).collect())
 }
 
-/// Returns the settings for a listener, once they are checked as far as that needs no broker, KDC or identity provider.
+/// Returns the client's TLS and SASL settings. Validates them without contacting a broker, KDC or identity provider.
 ///
 /// # Errors
 /// The protocol or the mechanism is unknown, or its credentials are missing.

@@ -5,8 +5,9 @@
 //! form a *group*, which is a single task to tokio. Groups are bounded in size and time, and a thread that is busy
 //! forms none, so that tokio spreads a load over its threads.
 //!
-//! A group may include one blocking job, such as a small sync. Its thread polls no socket meanwhile, and no other thread is
-//! woken to do so. Instead a watchdog *dissolves* a group whose thread is stuck: its tasks go on elsewhere.
+//! A group may include one blocking job, such as a small sync. Its thread polls no socket meanwhile, and no other
+//! thread is woken to do so. If the thread gets stuck, a watchdog *dissolves* the group: its tasks move to other
+//! threads.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -97,9 +98,9 @@ pub fn spawn(runtime: &Handle, task: Task) {
     runnable.schedule();
 }
 
-/// Runs short blocking `work` on this thread once the tasks of its group have nothing more to do. If the thread has
-/// other work or runs no group, or the group has a job, it runs at once as in [`block_in_place`]. It is passed to
-/// `elsewhere` if its turn comes while another job blocks a thread, or if the group is dissolved before.
+/// Runs short blocking `work` on this thread once the tasks of the current group are idle. `work` runs immediately, as
+/// in [`block_in_place`], if the thread has other work, runs no group, or already has a job queued. `work` is passed to
+/// `elsewhere` if another job is blocking a thread when its turn comes, or if the group is dissolved first.
 pub fn block_after_tasks(work: Blocking, elsewhere: impl FnOnce(Blocking) + Send + 'static) {
     let job = Job { work, elsewhere: Box::new(elsewhere) };
     let refused = WORKER.with(|worker| {
@@ -115,7 +116,7 @@ pub fn block_after_tasks(work: Blocking, elsewhere: impl FnOnce(Blocking) + Send
     }
 }
 
-/// For tokio's `on_thread_park`, which runs only when no task that has yielded is waiting for this thread.
+/// Records that no yielded task waits for this thread. Call it from tokio's `on_thread_park`, which guarantees that.
 pub fn note_parked() {
     WORKER.with(|worker| worker.lock().has_yielded = false);
 }
@@ -168,8 +169,8 @@ fn submit(runtime: &Handle, group: Arc<Submitted>) {
     });
 }
 
-/// Has another thread run the groups that this one has submitted, and poll the sockets and timers afterwards. tokio
-/// reserves the last task that a thread has spawned for that thread, so an empty one takes its place.
+/// Wakes another thread to run the groups that this thread has submitted, and then to poll the sockets and timers.
+/// tokio keeps the last spawned task in a LIFO slot that other threads cannot steal, so an empty task displaces it.
 fn wake_another_thread(runtime: &Handle) {
     runtime.spawn(async {});
 }
@@ -211,8 +212,8 @@ fn run(worker: &Mutex<Worker>, group: Group) {
     }
 }
 
-/// If the worker runs a group, leaves the rest of it to other threads, and also the tasks that it wakes from now on.
-/// Returns the group's runtime.
+/// If the worker is running a group, hands the group's remaining work to other threads, along with any task that the
+/// worker wakes from now on. Returns the group's runtime.
 fn dissolve(worker: &Mutex<Worker>) -> Option<Handle> {
     let Group { runtime, tasks, job } = worker.lock().take_group()?;
     if let Some(job) = job {

@@ -1,5 +1,5 @@
-//! AWS Signature Version 4, by `aws-sigv4`: signs the token of a login to MSK, and checks the requests with which
-//! readers fetch the files of tables.
+//! AWS Signature Version 4, using the `aws-sigv4` crate. Signs login tokens for Amazon MSK, and verifies the S3
+//! requests with which readers fetch table files.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ use jiff::Timestamp;
 pub const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 const MSK_SERVICE: &str = "kafka-cluster";
 const MSK_TOKEN_LIFETIME: Duration = Duration::from_mins(15);
-/// How far the time of a signature may be from this node's.
+/// The maximum difference between a signature's timestamp and this node's clock.
 const SKEW_MAX_MS: i64 = 15 * 60_000;
 /// The most bytes of caller-supplied text in a URL that is signed.
 const URL_BYTES_MAX: usize = 16 << 10;
@@ -54,7 +54,7 @@ struct Scope<'a> {
     time: Timestamp,
 }
 
-/// Returns the secret of an access key that is not stored: whoever has `root` can compute it again.
+/// Derives the secret for access key `key_id` from the `root` key, so that the secret does not have to be stored.
 pub fn derived_secret(root: &[u8], key_id: &str) -> String {
     v4::calculate_signature(root, key_id.as_bytes())
 }
@@ -122,7 +122,7 @@ impl<'a> Signature<'a> {
         let time = jiff::fmt::strtime::parse("%Y%m%dT%H%M%S%z", header("x-amz-date")?.replace('Z', "+0000"));
         let time = time.and_then(|time| time.to_timestamp()).ok()?;
         let [_, region, service, _] = self.scope.split('/').collect::<Vec<_>>()[..] else { return None };
-        // The host is signed as a header, so the URL's does not count.
+        // The host is signed as a header, so the host in this URL is irrelevant.
         let url = format!("http://unused{}", head.uri.path_and_query()?);
         let names = self.headers.split(';');
         // Require the header names to be sorted and unique, or a request could have one header copied thousands of

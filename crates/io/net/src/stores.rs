@@ -83,8 +83,8 @@ impl Stores {
     }
 
     /// Checks that these stores may replace `in_use`. The certificate must keep its names, unless the configuration
-    /// allows changing them. On a listener `between_nodes`, the new trust store must accept the new certificate, if the
-    /// old one accepted the old.
+    /// allows changing them. If `between_nodes` is set and the old trust store accepted the old certificate, the new
+    /// trust store must accept the new certificate.
     ///
     /// # Errors
     /// The replacement is not allowed.

@@ -72,7 +72,7 @@ impl Transport for TcpStream {
                     return outgoing.send_file(socket.as_fd());
                 }
                 outgoing.drain_into(|slices, is_before_file| {
-                    // The fields before a file's records should not be a packet of their own.
+                    // If a file range follows, ask the kernel not to send these header bytes in a separate packet.
                     let flags = chronik_os::send_flags(is_before_file);
                     match slices {
                         [only] => socket.send_with_flags(only, flags),

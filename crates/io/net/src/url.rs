@@ -48,7 +48,7 @@ pub struct Body<'a> {
 }
 
 impl Body<'_> {
-    /// Creates what a GET sends: no content.
+    /// Creates an empty body, for a GET request.
     pub fn empty(authorization: Option<&str>) -> Body<'_> {
         Body { authorization, content_type: JSON, content: Bytes::new() }
     }
@@ -91,8 +91,8 @@ pub fn read(url: &str, query: &Query<'_>) -> Result<Bytes> {
     block_on(send(request(url, query)?)).with_context(|| url.to_owned())
 }
 
-/// Sends a request with any method, and returns the status and the body of its answer, whatever they are.
-/// Follows no redirect. Blocks.
+/// Sends a request with any method, and returns the response's status and body, even for an error status.
+/// Does not follow redirects. Blocks.
 ///
 /// # Errors
 /// The URL is invalid, or no answer of at most 256 MiB arrives.
@@ -100,7 +100,7 @@ pub fn exchange(method: &str, url: &str, body: Body<'_>, tls: &dyn Lookup) -> Re
     exchange_within(Limits { time: DEADLINE, bytes: ANSWER_BYTES_MAX }, method, url, body, tls)
 }
 
-/// The most that a whole request may take, and the largest answer.
+/// The timeout for a whole request, and the maximum size of the response body.
 #[derive(Clone, Copy)]
 pub struct Limits {
     pub time: Duration,
@@ -178,7 +178,7 @@ fn request(text: &str, query: &Query<'_>) -> Result<RequestBuilder> {
     if let Some(authorization) = body.authorization {
         request = request.header(AUTHORIZATION, authorization);
     }
-    // An identity provider answers a form with JSON, a collector in the format of the request.
+    // An identity provider answers a form with JSON. A metrics collector answers in the format of the request.
     Ok(request.header(ACCEPT, if body.content_type == FORM { JSON } else { body.content_type }))
 }
 
@@ -206,7 +206,7 @@ async fn content(mut response: reqwest::Response, bytes_max: usize) -> Result<By
     Ok(page.into())
 }
 
-/// Reduces an error of reqwest to the innermost I/O error, if any, which [`is_transient`] and operators can judge.
+/// Reduces a reqwest error to its innermost I/O error, if any, which both [`is_transient`] and operators understand.
 fn root_cause(error: reqwest::Error) -> anyhow::Error {
     if error.is_timeout() {
         return io::Error::from(io::ErrorKind::TimedOut).into();

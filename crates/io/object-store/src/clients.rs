@@ -1,6 +1,6 @@
-//! Builds the client of a cloud from the configuration and from the environment variables that its users know.
+//! Builds a cloud storage client from the configuration and from the cloud provider's usual environment variables.
 //!
-//! The configuration wins over the environment. With no credentials in either, the client asks for those of the pod or
+//! The configuration overrides the environment. If neither has credentials, the client uses the identity of the pod or
 //! the machine.
 
 use std::io;
@@ -120,12 +120,12 @@ impl Connector {
     }
 }
 
-/// A few quick retries. The callers of a store try again later, and tell the operator meanwhile.
+/// Returns a policy with only a few quick retries. The store's callers report the error and retry later themselves.
 pub(super) fn retry() -> RetryConfig {
     RetryConfig { max_retries: 3, retry_timeout: Duration::from_secs(10), ..Default::default() }
 }
 
-/// Returns the error for something that this machine lacks, and another may have.
+/// Returns a `NotFound` error, which marks something that is missing on this machine but may exist on another.
 pub(super) fn lacking(text: impl Into<String>) -> anyhow::Error {
     io::Error::new(io::ErrorKind::NotFound, text.into()).into()
 }

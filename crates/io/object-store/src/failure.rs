@@ -10,9 +10,9 @@ use chronik_runtime::store::StoreError;
 use rustls::CertificateError;
 
 const STATUS: &str = "status code: ";
-/// The codes with which S3 and Google, and Azure, answer 404 for a missing bucket.
+/// The error codes in a 404 response for a missing bucket. S3 and Google use the first, Azure the second.
 const MISSING_BUCKET: [&str; 2] = ["NoSuchBucket", "ContainerNotFound"];
-/// The hosts of the clouds' services that hand out the credentials of a machine.
+/// The hosts of the instance metadata services, which provide a machine's credentials.
 const METADATA_HOSTS: [&str; 2] = ["169.254.169.254", "metadata.google.internal"];
 const TEXT_CHARS_MAX: usize = 300;
 
@@ -28,7 +28,7 @@ pub(super) struct Failure {
     text: String,
 }
 
-/// Why a source of AWS credentials has given none.
+/// The error of an AWS credentials provider that returned no credentials.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{0}")]
 pub(super) struct NoCredentials(String);
@@ -96,7 +96,7 @@ impl From<object_store::Error> for Failure {
     }
 }
 
-/// Returns the innermost cause of an error, up to where it would quote its input or a query.
+/// Returns the message of the error's root cause, cut off before any quoted input or URL query, which may be secret.
 pub(super) fn harmless(error: &(dyn std::error::Error + 'static)) -> String {
     let cause = std::iter::successors(Some(error), |error| error.source()).last().unwrap_or(error);
     cause.to_string().chars().take_while(|letter| !"\"?<{".contains(*letter)).take(TEXT_CHARS_MAX).collect()
@@ -117,7 +117,7 @@ fn refused_certificate(error: &(dyn std::error::Error + 'static)) -> Option<Stri
     }
 }
 
-/// Returns the first line of an XML element's text, or nothing.
+/// Returns the first line of an XML element's text, or an empty string if the element is missing.
 fn element(text: &str, name: &str) -> String {
     let rest = text.split_once(&format!("<{name}>")).map_or("", |(_, rest)| rest);
     rest.chars().take_while(|letter| *letter != '<' && !letter.is_control()).take(TEXT_CHARS_MAX).collect()

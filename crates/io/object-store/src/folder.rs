@@ -1,8 +1,8 @@
-//! A folder as an object store: one file for each object, as Aiven's `FileSystemStorage` and Kafka's
-//! `LocalTieredStorage` have them.
+//! An object store backed by a folder, with one file per object, like Aiven's `FileSystemStorage` and Kafka's
+//! `LocalTieredStorage`.
 //!
 //! An object is written to `KEY.partial`, synced and renamed, and then the folders above it are synced. Deleting a key
-//! deletes that file too, so a broken-off upload leaves nothing behind. The root is never created: if a network file
+//! deletes that file too, so an interrupted upload leaves nothing behind. The root is never created: if a network file
 //! system is not mounted, segments must not end up on one broker's disk.
 //!
 //! A topic's name and id together may be too long for a folder's name. Such a part of a key becomes several folders,
@@ -27,13 +27,13 @@ use super::limits::{check_key, time_for};
 use super::threads::{Threads, joined};
 
 const PARTIAL: &str = ".partial";
-/// The longest name that file systems take, and how much of a longer one goes into each folder.
+/// The longest file name that file systems accept. A longer name is split into nested folders of `PIECE_BYTES` each.
 const NAME_BYTES_MAX: usize = 255;
 const PIECE_BYTES: usize = 250;
 const CONTINUED: &str = "+/";
 /// How many file operations run at a time, and so how many threads a hung file system can hold.
 const JOBS_MAX: usize = 16;
-/// An operation gets the time of a request of this size, since a sync may have to write a whole segment.
+/// A file operation gets the same timeout as a request of this size, since a sync may have to write a whole segment.
 const JOB_BYTES: u64 = 32 << 20;
 
 #[derive(Clone)]
@@ -46,7 +46,7 @@ pub(super) struct Folder {
 struct FolderUpload {
     folder: Folder,
     key: String,
-    /// The file, once it has been created. A write takes it and puts it back, so none follows a failed one.
+    /// The file, once it has been created. A failed write leaves `None`, so that all later writes fail too.
     partial: Option<Partial>,
     has_begun: bool,
 }
@@ -132,7 +132,7 @@ impl Store for Folder {
             let path = root.join(key);
             unless_gone(fs::remove_file(root.join(format!("{key}{PARTIAL}"))))?;
             unless_gone(fs::remove_file(&path))?;
-            // Empty folders go too, as a bucket has none.
+            // Also remove parent folders that are now empty, since a bucket has no empty folders.
             for folder in path.ancestors().skip(1).take_while(|folder| *folder != root) {
                 if unless_gone(fs::remove_dir(folder)).is_err() {
                     return unless_gone(sync(folder)).map(drop);
@@ -225,7 +225,7 @@ impl Partial {
         path.ancestors().skip(1).take(key.split('/').count()).try_for_each(sync)
     }
 
-    /// Runs `work` on the path if that still names this file.
+    /// Runs `work` on `self.path`, or fails if a later upload has replaced the file at that path.
     fn if_own(&self, work: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
         let _names = NAMES.lock();
         if fs::metadata(&self.path)?.ino() != self.file.metadata()?.ino() {
@@ -272,7 +272,7 @@ fn list(root: &Path, prefix: &str) -> io::Result<Vec<Object>> {
     Ok(objects)
 }
 
-/// Returns where below the root the object with this key is.
+/// Returns the path of the object with this key, relative to the root.
 fn path_of(key: &str) -> String {
     let mut path = String::new();
     for mut part in key.split_inclusive('/') {

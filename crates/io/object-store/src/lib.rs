@@ -33,8 +33,8 @@ pub fn open(config: &TierConfig) -> Result<Arc<dyn Store>> {
     open_with(config, Variables(jvm::environment()), || {})
 }
 
-/// Opens the store of a node. Like Kafka's `LocalTieredStorage`, it creates that plugin's folder. Each of the store's
-/// threads calls `on_idle` before it sleeps.
+/// Opens the store of a node. With the layout of Kafka's `LocalTieredStorage` plugin, first creates the folder, as the
+/// plugin does. Each of the store's threads calls `on_idle` before it sleeps.
 ///
 /// # Errors
 /// As [`open`].
@@ -49,7 +49,7 @@ pub fn open_for_node(config: &TierConfig, on_idle: fn()) -> Result<Arc<dyn Store
 /// Checks that a node could open the store, and changes nothing.
 ///
 /// # Errors
-/// As [`open`]. What is missing only on this machine has [`std::io::ErrorKind::NotFound`] among its causes.
+/// As [`open`]. If something may be missing only on this machine, the causes include [`std::io::ErrorKind::NotFound`].
 pub fn check(config: &TierConfig) -> Result<()> {
     bucket_options(config)?;
     match (&config.store, config.layout.kind) {
@@ -60,7 +60,7 @@ pub fn check(config: &TierConfig) -> Result<()> {
     .with_context(|| format!("open the store {}", config.store))
 }
 
-/// Returns how segments are written, with the encryption keys from their files.
+/// Returns the options for writing segments to the bucket. Reads the configured encryption key files.
 ///
 /// # Errors
 /// A file cannot be read, or holds no usable key.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use chronik_runtime::store::StoreError;
 
-/// The time that any request gets.
+/// The base timeout of every request.
 const REQUEST_TIME: Duration = Duration::from_secs(30);
 /// A request gets one more second for this many bytes of its body.
 const BYTES_PER_SECOND_MIN: u64 = 128 << 10;
@@ -14,7 +14,7 @@ pub(super) fn time_for(bytes: u64) -> Duration {
     REQUEST_TIME + Duration::from_secs(bytes / BYTES_PER_SECOND_MIN)
 }
 
-/// Refuses a key that a URL or a file system would take for another one.
+/// Rejects a key with control characters, or with a path segment that a URL or a file system would normalize away.
 pub(super) fn check_key(key: &str) -> Result<(), StoreError> {
     if key.split('/').any(|part| matches!(part, "" | "." | "..")) || key.contains(char::is_control) {
         return Err(StoreError::Refused(format!("{key:?} is not a valid key of an object")));

@@ -1,7 +1,7 @@
 //! Writes an object to a cloud: with one request if it fits into a part, and otherwise in parts of equal size.
 //!
-//! A multipart upload that is dropped unfinished is aborted, so the store does not keep its parts. Those of a process
-//! that was killed stay until a lifecycle rule of the bucket removes them.
+//! A multipart upload that is dropped unfinished is aborted, so the store does not keep its parts. If the process is
+//! killed, the parts stay until a lifecycle rule of the bucket removes them.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use super::clients::Client;
 use super::shared::{LOG_TARGET, Shared, path};
 use super::threads::joined;
 
-/// The parts that one upload sends at a time have at most this size together, unless a single one is larger.
+/// The maximum bytes in flight per upload. One part is always allowed, even if it is larger.
 const SENDING_BYTES_MAX: usize = 16 << 20;
 const SENDING_PARTS_MAX: usize = 4;
 
@@ -153,7 +153,7 @@ impl Upload for CloudUpload {
                 }
             };
             let parts: Vec<PartId> = std::mem::take(&mut self.sent).into_values().collect();
-            // Allow as much time as for uploading a part, because the store needs some to join the parts.
+            // Use the timeout of a part upload, because the store needs time to join the parts.
             let complete = self.request(self.shared.part_bytes, |client, path| async move {
                 client.complete_multipart(&path, &id, parts).await
             });

@@ -1,7 +1,7 @@
 //! The requests to a cloud's bucket, with the client and the threads that they run on.
 //!
-//! `object_store` signs requests and repeats those that failed early. The time limits are ours, because its one limit
-//! for all requests is too short for large bodies or too long for small ones.
+//! `object_store` signs requests and retries early failures. This module applies its own timeouts, because the single
+//! timeout of `object_store` would be either too short for large bodies or too long for small ones.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ use super::threads::Threads;
 pub(super) const LOG_TARGET: &str = "chronik_server::store";
 /// How often a file with credentials is read again, while there are requests.
 pub(super) const REREAD_INTERVAL: Duration = Duration::from_secs(1);
-/// The most memory that is allocated for the length that a store announces, before the bytes arrive.
+/// The maximum bytes preallocated for a response body, whatever length the store announces.
 const RESERVED_BYTES_MAX: u64 = 64 << 20;
 
 /// What the store and its uploads share.
@@ -69,7 +69,7 @@ impl Shared {
             });
             if let Some(path) = changed {
                 match build_client(&self.config, &self.variables) {
-                    // A profile that is being rewritten must not make the node go on with the instance's role.
+                    // A profile may be empty while it is being rewritten. Do not fall back to the instance role.
                     Ok(new) if new.credentials.is_empty() => {
                         tracing::warn!(target: LOG_TARGET, "the object store keeps its old credentials: {} has none", path.display());
                     }
@@ -147,7 +147,7 @@ impl Shared {
     }
 }
 
-/// Builds the client of the cloud that `tier` names.
+/// Builds the client for the cloud store that is configured in `tier`.
 pub(super) fn build_client(tier: &TierConfig, variables: &Variables) -> Result<Built> {
     match &tier.store {
         StoreConfig::S3(config) => aws::build(tier, config, variables),

@@ -1,4 +1,4 @@
-//! Sends the requests of `object_store` with `reqwest`. Its own adapter would compile HTTP/2 into the program.
+//! Sends the requests of `object_store` with `reqwest`. The adapter built into `object_store` would pull in HTTP/2.
 
 use std::error::Error;
 use std::io::{self, ErrorKind};

@@ -49,7 +49,8 @@ pub struct Peer {
     pub address: IpAddr,
     /// The client's port; 0 if it has none.
     pub port: u16,
-    /// The local address that the client connected to. `None` where the advertised name must match a certificate.
+    /// The local address that the client connected to. `None` if the client must be given the advertised host name,
+    /// because it checks that name against the TLS certificate.
     pub reached: Option<SocketAddr>,
     /// How the client is authenticated.
     pub identification: Identification,
@@ -132,8 +133,8 @@ impl Client {
 
     /// Returns the address that this client gets for a broker; `None` if the broker has none on the client's listener.
     ///
-    /// The only broker of a cluster, if the listener is not advertised, returns the address that the client connected
-    /// to. With several brokers that address would depend on which one is asked, and clients would keep reconnecting.
+    /// In a single-broker cluster, a listener without an advertised address returns the address that the client used.
+    /// With several brokers the result would depend on which broker is asked, and clients would keep reconnecting.
     pub(crate) fn address_of(
         &self,
         cluster: &Cluster,

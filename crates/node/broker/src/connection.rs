@@ -505,7 +505,7 @@ impl Connection {
 impl Drop for Connection {
     fn drop(&mut self) {
         self.shared.in_flight.release(self.bytes + self.arriving);
-        // Drop the parked requests first, so that a running sync does not leave the next sync to this connection.
+        // Drop the parked requests first, so that a running sync does not rely on one of them to start the next sync.
         self.in_progress.clear();
         self.shared.shares.sessions.disconnected(self.client.number());
         self.settle();

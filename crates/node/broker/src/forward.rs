@@ -2,8 +2,8 @@
 //!
 //! The request waits while there is no controller, and is resent to the new one after a NOT_CONTROLLER response. It is
 //! also resent after a broken connection or a change of controller, so it may run twice and see its own effect
-//! (`TOPIC_ALREADY_EXISTS`), as in Kafka. If the controller refuses the envelope, as an older one does for a version
-//! that it lacks, the client's connection is closed, so that the client negotiates versions again.
+//! (`TOPIC_ALREADY_EXISTS`), as in Kafka. An older controller rejects an envelope with a request version that it does
+//! not support. A rejected envelope closes the client's connection, so that the client negotiates versions again.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -53,8 +53,8 @@ pub(crate) fn start(context: RequestContext, frame: Bytes) -> Started {
     Started::Parked(Box::pin(async move { forward(&context, frame).await }))
 }
 
-/// Creates topics that a client's request calls for, as if the client had asked for them: the controller authorizes
-/// them, and charges them to the client's mutation quota.
+/// Auto-creates topics on behalf of a client: the controller checks the client's ACLs, and charges the topics to the
+/// client's mutation quota.
 ///
 /// Errors: `REQUEST_TIMED_OUT` after the request's timeout; the topics may be created even so.
 pub(crate) async fn create_topics(
@@ -81,7 +81,7 @@ pub(crate) async fn create_topics(
     }
 }
 
-/// Sends a Produce request to a leader that runs Chronik, in the name of the context's client.
+/// Sends a Produce request in an Envelope to a leader that runs Chronik, on behalf of the context's client.
 pub(crate) fn produce(context: &RequestContext, led: &Led, request: &ProduceRequest) -> Attempt<Offset> {
     /// The first version that names topics by id.
     const VERSION: i16 = 13;

@@ -1,9 +1,9 @@
 //! A client of the HTTP API, as the node sees it: a principal with ACLs and quotas, like a Kafka client.
 //!
-//! Its records go to and come from the partition's leader over the inter-broker listener, so any node serves
-//! any partition, also if a Kafka broker leads it. ACLs and quotas are applied on this node, by the functions that
-//! apply them to Kafka's requests. A batch travels in an Envelope, so that a leader that runs Chronik checks and charges
-//! it as the client's too.
+//! This node produces to and fetches from the partition's leader over the inter-broker listener, so any node can serve
+//! any partition, even if a Kafka broker leads it. ACLs and quotas are applied on this node, with the same code as for
+//! Kafka requests. If the leader runs Chronik, a batch is sent in an Envelope, so that the leader applies the client's
+//! ACLs and quotas too.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -48,8 +48,8 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 /// A client whose principal is known.
 #[derive(Clone)]
 pub struct HttpClient {
-    /// The steps of one HTTP request share this context's throttle. Its header names the Metadata API, which has no
-    /// byte quota.
+    /// The steps of one HTTP request share this context's throttle. Its synthetic header has the API key of Metadata,
+    /// which has no byte quota.
     context: RequestContext,
     validity: Validity,
 }
@@ -69,7 +69,7 @@ pub enum Validity {
 /// A version, and its parsed schema.
 pub type ParsedVersion = (Arc<Version>, Arc<Schema>);
 
-/// The registry at one moment, as far as a client may see it.
+/// A snapshot of the schema registry, restricted to the schemas that the client may read.
 pub struct Schemas {
     registry: Arc<Registry>,
     snapshot: Arc<Snapshot>,
@@ -77,7 +77,7 @@ pub struct Schemas {
 }
 
 impl Schemas {
-    /// Returns the version that a record of a topic names, and its parsed schema; `None` if it is unknown or
+    /// Returns the schema version that a record's `identifier` refers to, parsed; `None` if it is unknown or
     /// the client may not read it. This may take milliseconds.
     pub fn of_record(&self, place: (&str, Part), identifier: Identifier) -> Option<ParsedVersion> {
         self.parsed(self.snapshot.state.version_to_decode(place, identifier)?).ok()
@@ -141,8 +141,7 @@ impl HttpClient {
         &self.validity
     }
 
-    /// Whether the client logged in with a token that has since expired. The user groups that the token named are then
-    /// void too.
+    /// Whether the client logged in with a token that has since expired. The token's group claims are then invalid too.
     pub fn has_expired(&self) -> bool {
         matches!(self.validity, Validity::Until(end) if end <= self.context.cluster().env.now())
     }
@@ -160,7 +159,7 @@ impl HttpClient {
         self.context.party()
     }
 
-    /// Waits for working memory of the node's budget.
+    /// Reserves `bytes` of working memory from the node's budget, waiting until they are available.
     pub async fn reserve(&self, bytes: usize) -> chronik_runtime::pool::Permit {
         self.context.cluster().budget.reserve(&self.context.owner(), bytes).await
     }
@@ -224,12 +223,12 @@ impl HttpClient {
         Some(HttpClient { validity, ..client })
     }
 
-    /// Records in the audit log that credentials were refused, with the user whom they name.
+    /// Records a failed login in the audit log, with the claimed user name.
     pub fn audit_failed_login(&self, mechanism: &str, user: Option<&str>, because: &str) {
         self.context.audit_failed_login(mechanism, user, because);
     }
 
-    /// Runs work that may take long on another thread, in the client's turn and within the budget of its request.
+    /// Runs CPU-bound `work` on another thread, queued fairly among clients and within the request's time budget.
     pub async fn run<T: Send + 'static>(&self, work: impl FnOnce(&Meter<'_>) -> T + Send + 'static) -> T {
         let result = self.context.compute(work).await;
         self.throttle().await;
@@ -252,7 +251,7 @@ impl HttpClient {
         answer
     }
 
-    /// Returns the registry's schemas: with `is_current`, all that were registered before this call.
+    /// Returns the registry's schemas. With `is_current`, first waits for all that were registered before this call.
     ///
     /// # Errors
     /// This node has no registry, or cannot read the registry's topic in time.
@@ -266,7 +265,7 @@ impl HttpClient {
         &self.context.principal
     }
 
-    /// Returns the node's tables, if it has an object store. The caller authorizes what it serves of them.
+    /// Returns the node's tables, if it has an object store. The caller must authorize access to each table.
     pub fn tables(&self) -> Option<&Arc<chronik_table_service::Tables>> {
         self.context.shared.tables.as_ref()
     }
@@ -278,7 +277,7 @@ impl HttpClient {
                 || self.context.may(Operation::Alter, ResourceType::Cluster, CLUSTER_NAME))
     }
 
-    /// Authorizes reading a table: Read on its topic, and once that is deleted also Alter on the cluster.
+    /// Authorizes reading a table. This needs Read on its topic and, if the topic was deleted, Alter on the cluster.
     ///
     /// # Errors
     /// `TOPIC_AUTHORIZATION_FAILED` or `CLUSTER_AUTHORIZATION_FAILED`.
@@ -343,7 +342,7 @@ impl HttpClient {
         self.context.topic(&image.state, &TopicKey::Name(name.into()), operation).cloned()
     }
 
-    /// Returns the size of the largest batch that a topic takes, as far as this node's configuration tells.
+    /// Returns the largest batch size that a topic accepts, according to this node's configuration.
     pub fn batch_bytes_max(&self, topic: &Topic) -> usize {
         let config = self.context.cluster().topic_config(&self.context.image(), &topic.name);
         config.max_message_bytes.min(config.segment_bytes) as usize
@@ -428,7 +427,7 @@ impl HttpClient {
     }
 }
 
-/// Has a partition's leader search for a key. Returns the offset from which to read, and the offset at which the
+/// Asks a partition's leader to search for a key. Returns the offset from which to read, and the offset at which the
 /// partition ends for this reader. If the leader cannot search, nothing is skipped.
 async fn search(
     context: &RequestContext,

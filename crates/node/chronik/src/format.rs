@@ -97,7 +97,7 @@ pub fn random_uuid(printer: &mut Printer) -> Result<()> {
     printer.line(id)
 }
 
-/// Returns the levels of the release, changed by `--feature`.
+/// Returns the initial feature levels: the defaults of `--release-version`, with the `--feature` overrides applied.
 fn levels(arguments: &Arguments) -> Result<InitialLevels> {
     let known = || format!("{} to {}", MetadataVersion::MIN.release(), MetadataVersion::LATEST.release());
     let version = match (&arguments.release_version, arguments.level_of(METADATA_VERSION)) {

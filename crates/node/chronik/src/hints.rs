@@ -1,4 +1,4 @@
-//! Suggests the right `chronik` command to a user who has typed one of rpk, kcat or Kafka's scripts, or has guessed.
+//! Suggests the right `chronik` command when a user types a command of rpk, kcat or Kafka's scripts, or guesses one.
 //!
 //! These are hints and not aliases: the other tools' options mean other things, and a script should have one spelling.
 
@@ -215,8 +215,8 @@ fn from_table(words: &[&str], refused: &str) -> Option<&'static str> {
     Some(of_line.or_else(|| OPTIONS.iter().find(|(options, _)| is_one_of(refused, options)))?.1)
 }
 
-/// Returns the innermost command that the words mean, with its whole name. Their order does not matter, and a verb may
-/// be an option: `list topics`, `topics --list`.
+/// Returns the innermost subcommand that `words` match, with its full name. The order of the words does not matter,
+/// and a verb may be written as an option: `list topics`, `topics --list`.
 fn resolve<'a>(root: &'a Command, words: &[&str]) -> (String, &'a Command) {
     let inner = |command: &'a Command, word: &str| {
         let named =

@@ -1,7 +1,7 @@
 //! The `chronik` binary: a Kafka node and the commands to work with one.
 //!
 //! `start` and `dev` run nodes; every other command is an ordinary Kafka client, or works on files. The exit code is 0
-//! on success, 1 when a command failed and 2 for a usage error; `dev` passes on that of the command it runs. Results
+//! on success, 1 when a command failed and 2 for a usage error; `dev` exits with its child command's code. Results
 //! and the log of `start` go to stdout, everything else to stderr.
 //!
 //! Only the commands that need a node's code are here. The others are in `chronik_commands`, which is compiled in
@@ -28,7 +28,7 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    // The allocator asks for huge pages, which waste memory: an idle node fills only a small part of each.
+    // mimalloc asks for huge pages. Disable them, because an idle node fills only a small part of each.
     chronik_os::disable_huge_pages();
     cli::main()
 }

@@ -1,6 +1,6 @@
-//! Lets the pages of the sites in `chronik.registry.cors.origins` use the port (the Fetch standard's CORS protocol).
+//! CORS: lets web pages from the origins in `chronik.registry.cors.origins` call the HTTP API.
 //!
-//! Credentials that the browser keeps are never allowed, so a page must send an `Authorization` header of its own.
+//! `Access-Control-Allow-Credentials` is never sent, so a page must set the `Authorization` header itself.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ pub(crate) fn is_preflight<B>(request: &Request<B>) -> bool {
         && request.headers().contains_key(header::ACCESS_CONTROL_REQUEST_METHOD)
 }
 
-/// Adds the headers that show a response to a page of `origin`.
+/// Adds the CORS headers that let a page from `origin` read the response.
 pub(crate) fn allow(origin: HeaderValue, headers: &mut HeaderMap) {
     headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
     for (name, value) in [

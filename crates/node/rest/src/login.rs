@@ -4,8 +4,8 @@
 //! `Bearer` for OAUTHBEARER tokens. Otherwise the client is known by its certificate, or anonymous. A
 //! connection remembers its last header for a minute, because checking a SCRAM password takes milliseconds.
 //!
-//! As on that listener, a connection has 30 s and ten requests to log in. An anonymous client's `Host` header must name
-//! this node.
+//! As on the broker's listener, a connection has 30 s and ten requests to log in. An anonymous client's `Host` header
+//! must be one of this node's host names.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -85,7 +85,7 @@ impl Session {
         client.map(|client| client.for_next_request())
     }
 
-    /// Notes whether a request was authenticated.
+    /// Marks the connection as authenticated if `is_accepted`, and otherwise counts a failed login attempt.
     pub(crate) fn count(&self, is_accepted: bool, has_credentials: bool) {
         let mut until_authenticated = self.until_authenticated.lock();
         if is_accepted {
@@ -116,8 +116,7 @@ impl Session {
         config.security.listener(&self.peer.listener_name).is_some_and(|listener| listener.protocol.has_tls())
     }
 
-    /// Refuses a request whose `Host` does not name this node. With DNS rebinding, a foreign page can make a browser
-    /// send one.
+    /// Rejects a request whose `Host` is not one of this node's host names, to protect against DNS rebinding.
     fn check_host(&self, head: &Parts) -> Result<(), Reply> {
         let Some(host) = head.headers.get(header::HOST) else { return Ok(()) };
         let host = String::from_utf8_lossy(host.as_bytes());

@@ -1,6 +1,6 @@
 //! Accounts for the memory that requests hold while they wait: a body that is arriving, its parsed and its encoded
-//! form, records that were fetched, and a response that the client has not read. It counts as *kept* memory in the
-//! node's [`Budget`].
+//! form, records that were fetched, and a response that the client has not read. The node's [`Budget`] charges this
+//! memory to the client's *party*: its user, or its address if it is anonymous.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! The registry's part of the API: media types, and forwarding to the leader of another registry.
+//! Serves the schema registry's HTTP API. While Chronik is taking over from another registry whose instance still leads
+//! the registry's group, writes are forwarded to that leader.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -26,8 +27,8 @@ pub(crate) async fn answer(call: &Call<'_>, body: Vec<u8>) -> Result<Reply, Repl
     let request = Request::new(call.head.method.as_str(), target, body)?;
     let content_type = negotiate(sent, call.media_types(header::ACCEPT))?;
     let mut reply = Reply::from(ask(call, request).await.unwrap_or_else(Response::from));
-    // If the response does not fit into memory, the client is told to retry. That is safe for every request but a
-    // deletion.
+    // If the response does not fit into memory, the client is told to retry. Retrying a deletion is not safe, so skip
+    // the check for DELETE.
     if call.head.method != Method::DELETE {
         call.memory.resize(reply.body.len())?;
     }
@@ -35,7 +36,7 @@ pub(crate) async fn answer(call: &Call<'_>, body: Vec<u8>) -> Result<Reply, Repl
     Ok(reply)
 }
 
-/// Has a request answered by this cluster's registry, or by the one that leads instead.
+/// Passes a request to this cluster's registry, and forwards it if another registry is the leader.
 pub(crate) async fn ask(call: &Call<'_>, request: Request) -> Result<Response, Error> {
     let request = Arc::new(request);
     let leader = match call.client.ask_registry(Arc::clone(&request)).await? {

@@ -45,7 +45,7 @@ impl Reply {
         Reply { header: Some((name, value)), ..self }
     }
 
-    /// Returns the response to a request that holds no memory.
+    /// Returns the HTTP response, without counting its body against the memory budget.
     pub(crate) fn into_response(self) -> HttpResponse {
         self.into_response_with(Bytes::from)
     }

@@ -20,7 +20,7 @@ pub struct Service {
 }
 
 impl Service {
-    /// Creates the service of a node, if that has `chronik.registry.listener`.
+    /// Creates the service for `node`. Returns `None` if `chronik.registry.listener` is not set.
     pub fn new(node: &Arc<Node>) -> Option<Arc<Service>> {
         let config = node.options().registry.clone()?;
         Some(Arc::new(Service {

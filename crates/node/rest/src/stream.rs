@@ -24,7 +24,7 @@ use crate::proxy;
 use crate::reply::{HttpResponse, Reply};
 use crate::service::Service;
 
-/// How long a record waits for others to share its batch, and the most that are produced together.
+/// How long a round waits for more records. It starts sooner if it reaches `ROUND_RECORDS_MAX` or `ROUND_BYTES`.
 const LINGER: Duration = Duration::from_millis(2);
 const ROUND_RECORDS_MAX: usize = 1000;
 const ROUND_BYTES: usize = 256 << 10;
@@ -35,7 +35,7 @@ pub(crate) fn is_stream(head: &Parts, body: &Incoming) -> bool {
     head.method == Method::POST && head.uri.path().starts_with("/v3/") && body.size_hint().exact().is_none()
 }
 
-/// Produces the first records, and returns the response that produces the others as it is sent.
+/// Produces the first round of records, and returns a streaming response. Polling its body produces the later rounds.
 pub(crate) async fn answer(
     service: &Arc<Service>,
     session: &Arc<Session>,

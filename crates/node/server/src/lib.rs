@@ -80,7 +80,7 @@ pub fn run(launch: Launch, supervisor: &Supervisor) -> anyhow::Result<()> {
     let audit = launch.config.audit_log.as_deref().map(AuditLog::open).transpose()?;
     let env =
         TokioEnv::new(runtime.handle().clone(), &launch.config, Arc::clone(&in_force), audit, Span::none())?;
-    // Start the node on a worker thread, because it uses `block_in_place` where blocking is cheapest.
+    // Start the node on a worker thread, because its startup calls `block_in_place`.
     let node = runtime.block_on(async {
         let stop = stop_signal()?;
         tokio::pin!(stop);
@@ -234,8 +234,8 @@ async fn start(
         node.tasks().spawn(serving);
     }
     node.join().await?;
-    // Listen only now. Health checks take an open port to mean that the broker serves, and a client whose connection is
-    // refused tries another broker at once.
+    // Listen only after joining the cluster: health checks treat an open port as a serving broker, and a client whose
+    // connection is refused tries another broker at once.
     listen(Listener::Broker)?;
     let acceptor = Acceptor::new(Arc::clone(&node), network, descriptors.clients, interceptor);
     BrokerListeners::start(Arc::clone(&node), Arc::clone(&acceptor), listeners).await;

@@ -11,7 +11,7 @@ crate::field::messages! {
         /// The disks of the brokers that report their load. The load of any other broker, and of the partitions that it
         /// leads, is unknown.
         pub brokers: SortedMap<NodeId, Disks>,
-        /// The load of each partition. One that is missing here although its leader reports is empty and idle.
+        /// The load of each partition. A missing partition is empty and idle, provided that its leader is in `brokers`.
         pub partitions: SortedMap<(TopicId, PartitionIndex), PartitionLoad>,
     }
 
@@ -103,8 +103,8 @@ crate::field::messages! {
         pub rate_min: u64,
         /// `chronik.leader.rack`, of the topics that have it.
         pub leader_racks: SortedMap<TopicId, String>,
-        /// The brokers that are given up as lost. The automatic mode replaces their replicas, even while other moves
-        /// wait.
+        /// The brokers that are considered permanently lost. The automatic mode replaces their replicas, even while
+        /// other moves wait.
         pub given_up: Vec<NodeId>,
         /// Why the automatic mode begins no move now, as a clause such as "broker 3 is down".
         pub waits_because: Option<String>,

@@ -22,7 +22,7 @@ pub struct Row {
     /// The versions of ChronikCall that have the call.
     pub versions: VersionRange,
     pub answered_by: AnsweredBy,
-    /// The rights that the caller needs, all of them. The audit log names the first.
+    /// The rights that the caller must all have. The audit log records the first.
     pub rights: &'static [Right],
     pub effect: Effect,
     /// Reads the request.
@@ -64,7 +64,7 @@ pub enum AnsweredBy {
     Controller,
 }
 
-/// An operation that ACLs must allow, on the resource that the request names.
+/// An operation that ACLs must allow on a resource. The resource's name comes from the request.
 #[derive(Clone, Copy, Debug)]
 pub struct Right {
     pub operation: Operation,
@@ -111,7 +111,7 @@ pub struct Refusal {
 }
 
 impl Refusal {
-    /// The code from a node whose configuration leaves out the service that answers the call.
+    /// The error code of a node on which the service that answers the call is not enabled.
     pub const NO_SERVICE: ErrorCode = ErrorCode::InvalidConfig;
 
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Refusal {

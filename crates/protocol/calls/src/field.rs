@@ -1,4 +1,4 @@
-//! The encoding of calls: Kafka's flexible one (KIP-482), with its reader and that reader's limits.
+//! The encoding of calls: Kafka's flexible encoding (KIP-482), with the same reader and limits as Kafka's messages.
 //!
 //! Unlike Kafka's messages, calls have enums, maps and optional numbers, so their types are declared in Rust, inside
 //! [`messages`]. An `Option` is a boolean and then the value, an enum the number of its variant and then its fields,
@@ -16,7 +16,7 @@ pub trait Field: Sized {
     /// Reads a value; `what` names the field in errors.
     ///
     /// # Errors
-    /// The bytes are no such value, or exceed a limit of the reader.
+    /// The bytes are not a valid value of this type, or exceed a limit of the reader.
     fn read(from: &mut Reader, what: &'static str) -> Result<Self, DecodeError>;
 
     fn write(&self, to: &mut Writer);

@@ -1,4 +1,5 @@
-//! The headers with which a record in a schedule says when it is due, or which record it cancels.
+//! The record headers for a *schedule*, a topic whose records are delivered to a target topic at a later time. They
+//! specify when a record is due, or which record it cancels.
 //!
 //! All values are text. None of these headers reaches the target.
 

@@ -1,8 +1,8 @@
 //! Chronik's own protocol: what commands and nodes ask of a node beyond Kafka's APIs (docs/design/calls.md).
 //!
-//! Every call travels in the one API ChronikCall, and is a row in `rows.rs`. The row generates the request's type,
-//! which is sent like any of Kafka's requests and is answered with a [`Reply`]. The modules have the parts of requests
-//! and responses, and the [`headers`] with which producers instruct a schedule.
+//! All calls share one API key, ChronikCall, and each is a row of the table in `rows.rs`. The row generates the request
+//! type, which is sent like any Kafka request and is answered with a [`Reply`]. The modules define the types used in
+//! requests and responses, and the record [`headers`] with which producers request delayed delivery.
 
 pub mod balance;
 mod call;

@@ -4,7 +4,7 @@ use std::fmt::{self, Display};
 
 use chronik_types::{Offset, SortedMap, TopicId};
 
-/// The name in a [`Difference`] that stands for items which the source may have, but does not list.
+/// The placeholder name in a [`Difference`] for items that the source may have, but does not list.
 pub const UNLISTED: &str = "(unlisted)";
 
 crate::field::messages! {
@@ -57,7 +57,7 @@ crate::field::messages! {
         pub has_begun_here: bool,
         /// Whether the topic is itself a copy, and has its topic id from this cluster.
         pub has_id_from_here: bool,
-        /// A schema id in the topic's subjects that stands for a different schema in this cluster's registry.
+        /// A schema id in the topic's subjects that identifies a different schema in this cluster's registry.
         pub clashing_schema: Option<i32>,
     }
 
@@ -67,11 +67,11 @@ crate::field::messages! {
         pub mirror: String,
         /// The current problems, by area (docs/operate/mirroring.md#failures).
         pub problems: SortedMap<String, String>,
-        /// The partitions that the broker leads: the read-only ones, or those of the topics that the call names.
+        /// The partitions that the broker leads in the requested topics, or its read-only ones if none are requested.
         pub partitions: Vec<PartitionStatus>,
         /// The producers that have written to a forwarding topic directly at the source within the last minute.
         pub unmoved: Vec<UnmovedProducer>,
-        /// The followed groups that the broker coordinates, unless the call names topics.
+        /// The mirrored groups that the broker coordinates. Empty if the call asks for specific topics.
         pub groups: Vec<GroupStatus>,
     }
 
@@ -119,7 +119,7 @@ crate::field::messages! {
         CopyAnew = 1,
         /// `chronik mirror recover` with either `--anew` or `--accept-gaps`.
         AcceptGaps = 2,
-        /// Another action, which [`Failure::reason`] names.
+        /// Another action, described in [`Failure::reason`].
         Other = 3,
         /// `chronik tier recall`, so that the records that differ can be saved, and then `chronik mirror recover`.
         Recall = 4,
@@ -127,7 +127,7 @@ crate::field::messages! {
 
     /// A producer that still writes to the source.
     pub struct UnmovedProducer {
-        /// The producer's id; -1 stands for all producers without idempotence.
+        /// The producer's id, or -1 for all non-idempotent producers.
         pub producer_id: i64,
         pub topic: String,
         pub is_transactional: bool,
@@ -156,8 +156,7 @@ crate::field::messages! {
 
     /// One line of a [`Report`].
     pub struct Finding {
-        /// Whether the finding keeps topics from being mirrored. Otherwise it only names something that the mirror does
-        /// not copy.
+        /// Whether the finding prevents mirroring. Otherwise it only reports something that the mirror does not copy.
         pub is_error: bool,
         pub text: String,
         pub remedy: String,

@@ -6,7 +6,7 @@ crate::field::messages! {
         pub peers: Vec<Peer>,
         /// How long packets to nearby clients wait in a queue, if they have done so for some seconds.
         pub queue_delay_us: Option<u64>,
-        /// The keys that fix the size of a socket buffer, with their values.
+        /// The config keys that set a socket buffer to a fixed size, with their values.
         pub fixed_buffers: Vec<(String, u64)>,
     }
 

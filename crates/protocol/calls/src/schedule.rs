@@ -1,7 +1,7 @@
-//! The calls about schedules (docs/design/schedules.md). They change nothing: a command cancels a record, or
-//! delivers it now, by producing a record with the [`crate::headers`] for that.
+//! The calls about schedules, the topics for delayed delivery (docs/design/schedules.md). The calls are read-only: to
+//! cancel a record or deliver it now, a command produces a record with the matching [`crate::headers`].
 //!
-//! The metrics page has a [`Status`] as `chronik_schedule_pending_records`, `chronik_schedule_rejected_records` and
+//! A [`Status`] is also exported as `chronik_schedule_pending_records`, `chronik_schedule_rejected_records` and
 //! `chronik_schedule_lateness_seconds`, each with the label `topic`.
 
 /// The due time of a record that is rejected, because the target can never take it.
@@ -37,8 +37,8 @@ crate::field::messages! {
         pub rejected: u64,
         /// When the next record is due. It may be the time of one that has been cancelled.
         pub next_due_ms: Option<i64>,
-        /// For how long the first pending record has been deliverable; 0 if none is. A leader that is loading gives the
-        /// time since it began.
+        /// How long the first pending record has been overdue; 0 if none is. While the leader is loading, the time
+        /// since the load began.
         pub late_ms: i64,
         /// The reason why due records are not delivered, and the remedy.
         pub problem: Option<String>,

@@ -10,7 +10,7 @@ crate::field::messages! {
         /// A record matches if its key has exactly the bytes of one of these.
         pub keys: Vec<Bytes>,
         /// Set if the key may be encoded with a schema. It lists the schema identifiers, each with its magic byte, for
-        /// which `keys` has the key's encoding. The search stops at a record whose key names any other schema.
+        /// which `keys` has the key's encoding. The search stops at a record whose key uses any other schema.
         pub schemas: Option<Vec<Bytes>>,
     }
 
@@ -62,7 +62,7 @@ crate::field::messages! {
 
     /// Why a search has ended early.
     pub enum Stop {
-        /// A key names this schema, which [`Wanted::schemas`] lacks.
+        /// A record's key uses this schema, which is not in [`Wanted::schemas`].
         Schema(identifier: Bytes) = 0,
         /// The broker cannot search the next records. A fetch returns them, or says why it cannot.
         Unreadable = 1,

@@ -36,7 +36,8 @@ crate::field::messages! {
         pub blocked_keys: u64,
         /// The keys whose first unfinished record has failed at least once.
         pub failing_keys: u64,
-        /// `chronik.share.partition.max.lookahead.records`. Paused and blocked records beyond it use up the window.
+        /// `chronik.share.partition.max.lookahead.records`. Paused and blocked records beyond this number count against
+        /// the share partition's limit on in-flight records.
         pub lookahead_max: u64,
         /// Whether paused and blocked records have used up the lookahead or their user's memory, and so hold up the
         /// records behind them.

@@ -39,9 +39,9 @@ crate::field::messages! {
         pub deletes: i64,
         pub lists: i64,
         pub failures: i64,
-        /// Why the store cannot be used, or the latest request failed; else empty.
+        /// Why the store cannot be used, or why the latest request failed. Empty if there is no failure.
         pub failure: Name,
-        /// The requested partitions that the broker leads and whose catalog it has loaded.
+        /// The requested partitions that the broker leads and whose catalog (list of remote segments) it has loaded.
         pub partitions: Vec<TieredPartition>,
         /// The broker's replicas of the requested partitions, if their topics are tiered.
         pub replicas: Vec<TieredReplica>,
@@ -79,7 +79,7 @@ crate::field::messages! {
         pub missing_bytes: i64,
         /// Whether the whole log is on this disk, and the topic's settings keep it there.
         pub is_recalled: bool,
-        /// Why a recall fails, or other work fails again and again; else empty.
+        /// Why copying remote segments back to disk (a recall) fails, or why other work keeps failing. Otherwise empty.
         pub failure: Name,
     }
 }

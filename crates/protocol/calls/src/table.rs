@@ -1,4 +1,5 @@
-//! The calls about tables (docs/design/tables.md). Only a table's committer answers for it.
+//! The calls about the Iceberg tables of topics (docs/design/tables.md). They are answered only by a table's
+//! *committer*, the broker that commits its snapshots.
 
 use bytes::Bytes;
 use chronik_types::TopicId;
@@ -72,7 +73,7 @@ crate::field::messages! {
         pub lacks_keys: bool,
         /// By partition, the table's next offset and the topic's high watermark, or `i64::MAX` if that is unknown.
         pub offsets: Vec<(i64, i64)>,
-        /// The number of tables that topics of this name have, or have left behind.
+        /// The number of tables of current and deleted topics with this name.
         pub tables: usize,
     }
 
@@ -133,7 +134,7 @@ crate::field::messages! {
         /// The number of records that the rows were compared with: the newest that the topic still has, up to a
         /// million.
         pub records: u64,
-        /// The objects in the table's folder that no snapshot names.
+        /// The number of objects in the table's folder that no snapshot references.
         pub orphans: u64,
         /// The number of differences. `examples` describes the first few.
         pub differences: u64,

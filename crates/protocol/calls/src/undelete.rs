@@ -1,9 +1,9 @@
-//! The parts of the calls that bring a deleted topic back. Each `topic_id` is the one that the deleted topic had.
+//! The types used by the calls that undelete a topic. Each `topic_id` is the id of the deleted topic.
 
 use chronik_types::{Millis, NodeId, Offset, PartitionIndex, TopicId};
 
 crate::field::messages! {
-    /// A deleted topic that is kept.
+    /// A deleted topic whose data is still retained, so that it can be undeleted.
     pub struct Deleted {
         pub name: String,
         pub topic_id: TopicId,
@@ -61,7 +61,7 @@ crate::field::messages! {
     pub struct Plan {
         /// The log of each partition's leader, if it has one.
         pub leaders: Vec<KeptReplica>,
-        /// The partitions of which no log is known to have all committed records.
+        /// The partitions for which no retained log is known to have all committed records.
         pub incomplete: Vec<PartitionIndex>,
         pub is_tiered: bool,
         /// The changes that give the topic its former retention; `None` removes the override.

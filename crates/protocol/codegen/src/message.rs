@@ -36,7 +36,7 @@ pub(crate) fn every_api(apis: &[Description]) -> String {
     format!("macro_rules! with_every_api {{ ($then:ident) => {{ $then! {{ {} }} }}; }}", names.join(", "))
 }
 
-/// Writes the methods of `Message` that reach a response's fields without knowing its type.
+/// Writes the `Message` methods with which generic code accesses a response's error codes and throttle time.
 fn response_methods(out: &mut String, structs: &[Struct]) {
     let top = |name: &str| structs[0].fields.iter().find(|field| field.name == name);
     for (name, setter, rust) in

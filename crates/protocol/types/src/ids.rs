@@ -101,7 +101,7 @@ impl ProducerId {
 impl ProducerEpoch {
     /// The producer epoch of a batch from a non-idempotent producer.
     pub const NONE: ProducerEpoch = ProducerEpoch(-1);
-    /// Marks a batch without a producer id as dead letters. Only brokers may produce such a batch.
+    /// In a batch without a producer id, marks the records as dead letters. Only brokers may produce such a batch.
     pub const DEAD_LETTERS: ProducerEpoch = ProducerEpoch(0x5c04);
 }
 

@@ -1,13 +1,13 @@
-//! Java's hashes of a string and of a record's key, and the order of its hash tables, where Kafka's behaviour
-//! depends on them.
+//! Java behaviour that Kafka depends on: the string hash, the partitioner's hash of a record key, and the iteration
+//! order of hash tables.
 
 /// `String.hashCode`.
 pub fn hash_code(text: &str) -> i32 {
     text.encode_utf16().fold(0, |hash: i32, unit| hash.wrapping_mul(31).wrapping_add(unit.into()))
 }
 
-/// Sorts `entries`, which have distinct keys, as a default `HashMap` or `HashSet` lists them after they were inserted
-/// in the given order.
+/// Sorts `entries` into the iteration order of a default Java `HashMap` or `HashSet` that was filled in the given
+/// order. The keys must be distinct.
 pub fn sort_as_hash_map<T>(entries: &mut [T], key: impl Fn(&T) -> &str) {
     let buckets = (entries.len() * 4).div_ceil(3).next_power_of_two().max(16);
     entries.sort_by_key(|entry| {

@@ -1,4 +1,4 @@
-//! Coverage marks, with which a test proves that it has met the case it exists for.
+//! Coverage marks, with which a test proves that it actually exercised the case it was written for.
 //!
 //! The code calls [`mark!`](crate::mark!) where it handles a race, and the test checks [`hits`]. A simulation runs all
 //! of its nodes in one thread, so the counts belong to the thread. Without debug assertions nothing is counted.
@@ -49,13 +49,13 @@ macro_rules! marks {
 }
 
 marks! {
-    /// A partition's log is appended to between the begin and the finish of a sync.
+    /// A partition's log is appended to while a sync is in progress.
     AppendDuringSync,
     /// A log is truncated below the end that a running sync covers.
     TruncationDuringSync,
-    /// A partition gets a new leader epoch between the begin and the finish of a sync.
+    /// A partition gets a new leader epoch while a sync is in progress.
     NewEpochDuringSync,
-    /// The metadata log is appended to between the begin and the finish of a sync.
+    /// The metadata log is appended to while a sync is in progress.
     MetadataAppendDuringSync,
     /// A log leaves the journal while the logs of the journal's previous file are being synced.
     ReleaseDuringJournalStep,

@@ -1,6 +1,6 @@
 //! A range of IP addresses in CIDR notation, as in the host of an ACL (KIP-1276).
 //!
-//! An IPv4-mapped IPv6 address is the IPv4 address: a dual-stack socket reports IPv4 clients in that form.
+//! An IPv4-mapped IPv6 address is treated as IPv4, because a dual-stack socket reports IPv4 clients in that form.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -28,7 +28,7 @@ impl Network {
         self.address
     }
 
-    /// Returns how many bits of an address the prefix leaves open. The smaller of two networks has fewer.
+    /// Returns the number of address bits after the prefix. A smaller network has fewer.
     pub fn host_bits(self) -> u8 {
         let all_bits = if self.address.is_ipv4() { 32 } else { 128 };
         self.prefix_bits.map_or(0, |bits| all_bits - bits)

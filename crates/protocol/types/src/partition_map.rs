@@ -120,7 +120,7 @@ impl<K: PartitionOf, V> PartitionMap<K, V> {
         Some(&chunk.values[chunk.find(bit).ok()?])
     }
 
-    /// Returns the partition's value for a change.
+    /// Returns a mutable reference to the partition's value.
     pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
         let (chunk, bit) = locate(key);
         let chunk = self.chunks.get_mut(&chunk)?;
@@ -169,7 +169,7 @@ impl<K: PartitionOf, V> PartitionMap<K, V> {
         self.chunks.iter().flat_map(|(key, chunk)| keys_of(key, chunk.present).zip(&chunk.values))
     }
 
-    /// Every partition with its value, for a change.
+    /// Every partition with a mutable reference to its value.
     pub fn iter_mut(&mut self) -> impl Iterator<Item = (K, &mut V)> {
         self.chunks.iter_mut().flat_map(|(key, chunk)| keys_of(key, chunk.present).zip(&mut chunk.values))
     }
@@ -184,7 +184,7 @@ impl<K: PartitionOf, V> PartitionMap<K, V> {
         self.chunks.values().flat_map(|chunk| &chunk.values)
     }
 
-    /// Sorts the partitions by topic and index, until the next one is added or removed.
+    /// Sorts the partitions by topic and index. The order lasts until a partition is added or removed.
     pub fn sort(&mut self)
     where
         K::Topic: Ord,

@@ -70,7 +70,7 @@ faults! {
     SkipJournalReplay,
     /// The durable offset is the log's end when a sync finishes, and not when it began.
     DurableAtFinish,
-    /// A log's sync leaves out its folder, so that a new segment may lose its name.
+    /// A log's sync skips its directory, so that a crash may lose the directory entry of a new segment.
     SkipFolderSync,
     /// The journal drops its entries without syncing the logs that they cover.
     DropEntriesUnsynced,
@@ -78,7 +78,7 @@ faults! {
     SkipCancellation,
     /// A log keeps its former segment open until something is appended to the new one.
     KeepRolledSegmentOpen,
-    /// A follower goes on waiting for a queued truncation that an earlier one has made obsolete.
+    /// A follower keeps waiting for a queued truncation that an earlier one has made obsolete.
     AwaitObsoleteTruncation,
     /// A broker that crashed says that it has lost nothing, although it synced late or its journal is damaged.
     ClaimNothingLost,
@@ -88,7 +88,7 @@ faults! {
     TrustCrashedReplica,
     /// A lost broker is fenced without asking which of the others are alive.
     SkipRollCall,
-    /// The controller does not note the replicas that were last in sync.
+    /// The controller does not record the replicas that were last in sync.
     ForgetLastInSync,
     /// The last leader, or in an unclean election the first replica, is elected without a comparison, as in Kafka.
     ElectWithoutComparison,
@@ -100,7 +100,7 @@ faults! {
     RankByLastBatch,
     /// Nodes assume that each other's metadata logs have the same history, and forget at a restart what is committed.
     MixHistories,
-    /// A batch is judged by its sequence number although the one before it has just been refused.
+    /// A batch's sequence number is checked although the previous batch has just been refused.
     JudgeBatchAfterRefusal,
     /// A leader that has just taken over reports a gap in a producer's sequence.
     JudgeGapAtNewLeader,
@@ -208,7 +208,7 @@ faults! {
     WaitForUnscheduledSync,
     /// A dead letter that is too large is tried again as it is, instead of compressed or without its copy.
     RetryOversizedDeadLetter,
-    /// Brokers save nothing of the schema registry, so a restore neither brings the schemas back nor misses them.
+    /// Brokers save nothing of the schema registry, so a restore loses the schemas without noticing it.
     RestoreWithoutSchemas,
     /// Tiering is switched off without asking the replicas, so the files of any of them decide where the log starts.
     UntierFromOwnFiles,
@@ -220,7 +220,7 @@ faults! {
     TrustWildcardOnInternalTopics,
     /// A schedule's new leader sends the last round again under a producer id of its own.
     RepeatScheduledRound,
-    /// A schedule's new leader takes the last round as delivered.
+    /// A schedule's new leader assumes that the last round was delivered.
     SkipScheduledRound,
     /// A schedule delivers the records of aborted transactions.
     ScheduleAbortedRecords,
@@ -237,13 +237,13 @@ faults! {
     SkipAnchor,
     /// A mirror truncates its log wherever the source's differs, without being asked to.
     TruncateMirrorUnasked,
-    /// A mirror goes on with a topic that was deleted and created again at the source.
+    /// A mirror keeps copying a topic that was deleted and re-created at the source.
     FollowRecreatedTopic,
     /// The leader of a mirrored partition starts its own epoch in the log.
     StartEpochInMirror,
     /// A mirrored partition's leader epoch is not raised above the source's.
     KeepLowLeaderEpoch,
-    /// A cluster that mirrors goes on counting its producer ids from 0, as its source does.
+    /// A mirroring cluster keeps allocating producer ids from 0, as its source does.
     KeepProducerIds,
     /// The source's open transactions stay open after a mirror has stopped.
     KeepMirroredTransactions,
@@ -279,11 +279,11 @@ faults! {
     KeepReplacedRows,
     /// A merge of a table's files ignores their position deletes.
     MergeWithoutDeletes,
-    /// A table's column of decimals takes a value with more places than its scale, and cuts it.
+    /// A table's decimal column accepts a value with more decimal places than its scale, and truncates it.
     KeepColumnScale,
     /// A table's committer does not check what it reads from the store against its checksums.
     TrustTableFiles,
-    /// A table goes on at its next offset without asking whether the log still has its last epoch.
+    /// A table resumes at its next offset without checking that the log still has the table's last epoch.
     SkipTableDivergence,
     /// Automatic balancing replaces a broker's replicas as soon as the broker is down.
     HealAtOnce,
@@ -293,7 +293,7 @@ faults! {
     RecoverWithoutBucket,
     /// Deleters get their permits while a recovery is unconfirmed.
     TrustRecoveredMetadata,
-    /// A table goes on from the state that `__tables` names, although the store has a newer one.
+    /// A table resumes from the state recorded in `__tables`, although the store has a newer one.
     KeepStaleTable,
     /// New state is dated by the earlier clock, and a transaction times out by that date.
     DateByEarlierClock,

@@ -2,7 +2,7 @@
 //! written in.
 //!
 //! Comments start with `#` or `!`; a key ends at `=`, `:` or white space; a backslash escapes, or continues the line.
-//! Bytes are read as UTF-8, or as ISO 8859-1 if they are not that; Java always takes the latter.
+//! Bytes are read as UTF-8 if they are valid UTF-8, and otherwise as ISO 8859-1. Java always uses ISO 8859-1.
 
 use std::borrow::Cow;
 use std::fmt;

@@ -30,7 +30,7 @@ impl fmt::Display for SharePartitionKey {
     }
 }
 
-/// How far the delivery of a record has come. The numbers are Kafka's.
+/// The delivery state of a record. The discriminants are Kafka's codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[repr(i8)]
 pub enum DeliveryState {

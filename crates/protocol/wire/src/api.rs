@@ -43,7 +43,7 @@ pub enum Quota {
     Produce,
     /// `consumer_byte_rate` (KIP-13).
     Fetch,
-    /// `controller_mutation_rate` (KIP-599), with the first version that may be refused for it.
+    /// `controller_mutation_rate` (KIP-599). Holds the first API version that may be rejected for exceeding it.
     Mutation(i16),
 }
 
@@ -402,7 +402,7 @@ apis! {
         => messages::StreamsGroupTopologyDescriptionUpdateResponse;
     UnregisterController = 94, 0..=0, [Broker, Controller] forwarded (Alter),
         messages::UnregisterControllerRequest => messages::UnregisterControllerResponse;
-    // Not Kafka's. Each call has its own rights, and says whether it is forwarded.
+    // Chronik's own API. Each call defines the ACL operations that it needs, and whether it is forwarded.
     ChronikCall = 24000, 0..=0, [Broker, Controller],
         messages::ChronikCallRequest => messages::ChronikCallResponse;
 }
@@ -462,8 +462,8 @@ pub fn decode_request(header: &RequestHeader, body: Bytes) -> Result<Request, De
     decode_body(header.api, header.version, body)
 }
 
-/// Extracts the throttle time from the encoded response to a forwarded request. Only the APIs under the controller
-/// mutation quota are read, in which it is the first field; others give zero.
+/// Extracts the throttle time from the encoded response to a forwarded request. It is the first field in the APIs
+/// under the controller mutation quota. Returns zero for all other APIs.
 pub fn throttle_time(header: &RequestHeader, response: &[u8]) -> Duration {
     let is_limited =
         matches!(header.api, ApiKey::CreateTopics | ApiKey::DeleteTopics | ApiKey::CreatePartitions);

@@ -55,7 +55,7 @@ impl FromIterator<ApiVersion> for PeerVersions {
     }
 }
 
-/// ApiVersions with this program's name and version. Every live node answers it, whatever its state.
+/// Builds an ApiVersions request with this program's name and version. Every live node answers it, whatever its state.
 pub fn api_versions_request() -> ApiVersionsRequest {
     ApiVersionsRequest {
         client_software_name: SOFTWARE_NAME.into(),
@@ -95,8 +95,8 @@ pub fn encode_request<R: RequestMessage>(
     Ok(Outgoing::of(out)?.into_bytes())
 }
 
-/// Decodes the response to a request sent at `version` from a frame without its size; returns its correlation id
-/// with it.
+/// Decodes the response to a request that was sent at `version`. `frame` excludes the size prefix. Returns the
+/// correlation id and the response.
 ///
 /// # Errors
 /// The bytes are not such a response: the connection is of no further use.

@@ -28,8 +28,8 @@ impl RequestHeader {
     /// Takes the header off a frame (without its size) and returns it with the body.
     ///
     /// # Errors
-    /// An API that the table does not have, a version out of its range (but not of ApiVersions), bytes that are no
-    /// header. Kafka closes the connection on each of them.
+    /// The API is unknown, the version is unsupported (except for ApiVersions), or the header is malformed. Kafka
+    /// closes the connection in each case.
     pub fn parse(frame: Bytes) -> Result<(RequestHeader, Bytes), DecodeError> {
         let mut reader = Reader::new(frame, false);
         let key = reader.i16("API key")?;

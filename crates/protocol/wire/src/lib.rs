@@ -1,12 +1,12 @@
-//! Kafka's bytes to and from typed requests, and the one table of APIs and versions.
+//! Converts between Kafka's wire format and typed messages, and holds the table of APIs and versions.
 //!
-//! The way in: [`frame::Splitter`] cuts the connection's bytes into frames, [`header::RequestHeader::parse`]
-//! takes the header off, [`api::decode_request`] turns the rest into an [`api::Request`]. The way out:
-//! [`api::encode_response`] makes an [`out::Outgoing`] of an [`api::Response`], which the shell writes.
-//! [`client`] is the same from the other side.
+//! For a request, [`frame::Splitter`] cuts the connection's bytes into frames, [`header::RequestHeader::parse`]
+//! parses the header, and [`api::decode_request`] turns the rest into an [`api::Request`]. For a response,
+//! [`api::encode_response`] turns an [`api::Response`] into an [`out::Outgoing`], which the server writes to the
+//! socket. [`client`] has the client's side of both.
 //!
 //! Invariants: bytes from the network never panic here, and decoding allocates at most a small multiple of the bytes
-//! that arrived (see [`chronik_types::codec`]). This crate knows no behaviour: no clock, no state.
+//! that arrived (see [`chronik_types::codec`]). This crate has no broker logic, no clock and no state.
 
 pub mod api;
 pub mod client;

@@ -11,7 +11,7 @@ use crate::messages::MetadataResponse;
 use crate::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use crate::out::Outgoing;
 
-/// The size at which a chunk of the response is closed, so that no large buffer is copied to grow.
+/// The size at which a new chunk of the response is started, so that a large buffer is never reallocated.
 const CHUNK_BYTES: usize = 256 << 10;
 
 /// The encoded topics of a response.
@@ -36,8 +36,8 @@ impl EncodedTopics {
         }
     }
 
-    /// Adds a topic, with a partition for each of `count` calls of `fill`. Each call gets the partition of the
-    /// previous one, whose lists it can reuse. The partitions in `topic` are ignored.
+    /// Adds a topic with `count` partitions, calling `fill` once for each. All calls get the same struct, so they can
+    /// reuse the allocations of its lists. The partitions in `topic` are ignored.
     pub fn push(
         &mut self,
         topic: &MetadataResponseTopic,

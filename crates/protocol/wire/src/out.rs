@@ -14,7 +14,7 @@ use crate::file_range::FileRange;
 pub struct Outgoing {
     /// The pieces, in order.
     pub chunks: SmallVec<[Bytes; 3]>,
-    /// The pieces that are in files, in order, each with the index of the empty chunk that stands for it.
+    /// The pieces that are in files, in order, each with the index of its empty placeholder in `chunks`.
     pub files: Vec<(usize, FileRange)>,
 }
 

@@ -28,7 +28,7 @@ pub struct ProduceRequest {
     pub topics: SmallVec<[ProduceTopic; 1]>,
 }
 
-/// One topic's share of a [`ProduceRequest`].
+/// One topic of a [`ProduceRequest`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProduceTopic {
     /// Name up to v12, id from v13.
@@ -37,7 +37,7 @@ pub struct ProduceTopic {
     pub partitions: SmallVec<[ProducePartition; 1]>,
 }
 
-/// One partition's share of a [`ProduceTopic`].
+/// One partition of a [`ProduceTopic`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProducePartition {
     /// Which partition.

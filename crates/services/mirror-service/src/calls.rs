@@ -59,8 +59,8 @@ fn find(mirrors: &Mirrors, name: &str) -> Result<Arc<Mirror>, Refusal> {
     mirrors.named(name).map_err(failed)
 }
 
-/// Wraps an error in a refusal. The source's own error code is not passed on, since the caller would take it for this
-/// cluster's.
+/// Wraps an error in a refusal. The source cluster's error code is not passed on, since the caller would mistake it
+/// for an error of this cluster.
 fn failed(error: impl Display) -> Refusal {
     Refusal::new(ErrorCode::InvalidRequest, error.to_string())
 }

@@ -1,4 +1,4 @@
-//! Finds out what a mirror with given settings would copy, and what would not follow. It changes nothing on either side.
+//! A dry run of a mirror: reports what it would and would not copy with given settings. Neither cluster is changed.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -71,7 +71,7 @@ struct Check<'a> {
     cluster: &'a Arc<Cluster>,
     config: &'a MirrorConfig,
     source: &'a Source,
-    /// The names and patterns that the operator has chosen. Without any, all topics are looked at.
+    /// The topic names and patterns that the operator has chosen. If empty, all topics are checked.
     patterns: &'a [String],
     report: Report,
 }

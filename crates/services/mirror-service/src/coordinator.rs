@@ -21,7 +21,7 @@ use crate::mirror::{Mirror, View};
 use crate::survey::{defaults_here, note_empty, survey};
 use crate::{cutover, schemas};
 
-/// The minimum time between two surveys of the source. With many topics, the interval per topic gives a longer one.
+/// The time between two surveys of the source is the larger of this and `SURVEY_INTERVAL_PER_TOPIC` times the topics.
 const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
 const SURVEY_INTERVAL_PER_TOPIC: Duration = Duration::from_millis(10);
 /// How often the progress of a recovery is checked.
@@ -76,7 +76,7 @@ fn follows(state: MirrorState) -> bool {
     state == MirrorState::Mirroring || state.forwards()
 }
 
-/// Whether the source of a topic in this state should accept producers. If it is fenced, then not by this cluster.
+/// Whether the source of a topic in this state should accept producers. A fence found there is not this cluster's.
 pub(crate) fn needs_open_source(state: MirrorState) -> bool {
     matches!(state, MirrorState::Mirroring | MirrorState::Forwarding | MirrorState::Paused)
 }
@@ -131,7 +131,7 @@ async fn follow_once(
     Error::check_accepted(&refusals)
 }
 
-/// Sets [`SourceTopic::has_begun_here`]. The controller then removes the time of `--from`.
+/// Sets [`SourceTopic::has_begun_here`], which lets the controller drop the topic's start time (`--from`).
 async fn note_begun(mirror: &Mirror, view: &View, topics: &mut [SourceTopic]) {
     let timed = view.topics.iter().filter(|(_, of)| follows(of.state) && of.from.is_some());
     let timed: Vec<Name> = timed.map(|(name, _)| name.clone()).collect();
@@ -144,7 +144,8 @@ async fn note_begun(mirror: &Mirror, view: &View, topics: &mut [SourceTopic]) {
     }
 }
 
-/// Gives topics the source's present settings and partitions. Refusals are left to the periodic survey to report.
+/// Copies the source's current settings and partition counts to `topics`. Ignores the controller's refusals, which the
+/// periodic survey reports.
 pub(crate) async fn follow_now(mirror: &Mirror, topics: &[Name]) -> Result<(), Error> {
     for part in in_parts(&survey(&mirror.source, Some(topics), |_| true).await?.topics) {
         follow(mirror, part).await?;

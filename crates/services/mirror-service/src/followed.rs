@@ -19,14 +19,14 @@ pub(crate) struct Followed {
     pub(crate) rewound: u64,
     /// Whether the last round has compared the offsets of all groups here with the source's.
     pub(crate) is_compared: bool,
-    /// The copies that clients wait for.
+    /// The copies of group offsets that clients are waiting for.
     pub(crate) arrivals: SortedMap<(Name, Client), Arrival>,
     /// The transactional ids that are looked up at the source, each with the time at which its lookup ended, or `None`
     /// while it runs.
     pub(crate) lookups: SortedMap<Name, Option<Duration>>,
-    /// The ids of held producers whose transactions have just been looked for at the source.
+    /// The transactional ids for which an abort at the source is running or was just attempted. Limits the retry rate.
     pub(crate) interrupted: SortedSet<Name>,
-    /// When the oldest request began that the source has not answered.
+    /// When the first probe since the source's last answer was sent.
     pub(crate) silent_since: Option<Duration>,
 }
 
@@ -45,7 +45,7 @@ pub(crate) struct Group {
     pub(crate) uses_mirrored_topics: bool,
     pub(crate) has_moved: bool,
     pub(crate) has_members_at_source: bool,
-    /// When the last snapshot was taken that equals the group's offsets here.
+    /// The start time of the latest snapshot that matched the group's local offsets.
     pub(crate) in_sync_at: Option<Duration>,
     /// The start offsets that this broker has given a share group.
     pub(crate) starts: SortedMap<TopicPartition, CopiedOffset>,
@@ -68,7 +68,7 @@ impl Group {
 pub(crate) struct Arrival {
     pub(crate) done: Arc<Wait>,
     pub(crate) began: Duration,
-    /// When the last request arrived that waits for this copy.
+    /// The arrival time of the latest request that waits for this copy.
     pub(crate) asked: Duration,
 }
 
@@ -77,6 +77,6 @@ pub(crate) struct Arrival {
 pub(crate) enum Client {
     Member,
     ShareMember,
-    /// A consumer that assigns its partitions itself, or a tool. The group goes on following until it commits.
+    /// A consumer with manual assignment, or a tool. The group's offsets keep following the source until it commits.
     Other,
 }

@@ -1,7 +1,7 @@
 //! Forwards producers' batches to a mirror's source, so that applications can move here one by one.
 //!
-//! A batch is sent unchanged, and in the order of its connection. It is acknowledged only when the copy has brought it
-//! back and it is committed here. So no acknowledged record is left behind, whenever the mirror stops.
+//! Batches are sent unchanged, in the order of their client connection. A batch is acknowledged only once the mirror
+//! has copied it back and committed it here. So no acknowledged record is lost, no matter when the mirror stops.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -34,7 +34,7 @@ use crate::unmoved::Producers;
 const CONNECTIONS: u64 = 8;
 /// The most bytes that a mirror has in flight. Further batches are refused, and their producers retry.
 const IN_FLIGHT_BYTES_MAX: usize = 64 << 20;
-/// The last version of Produce that names topics, and does not add partitions to transactions.
+/// The last version of Produce that identifies topics by name and does not implicitly add partitions to transactions.
 const VERSION_MAX: i16 = 11;
 
 /// A batch that is admitted for forwarding.
@@ -52,10 +52,10 @@ fn refused_by_source(error: &Error) -> Refused {
         ErrorCode::TopicAuthorizationFailed | ErrorCode::ClusterAuthorizationFailed => {
             ErrorCode::PolicyViolation
         }
-        // The batch may be at the source.
+        // The source may have appended the batch.
         _ if matches!(error, Error::Call { .. }) => ErrorCode::RequestTimedOut,
         code @ (ErrorCode::RequestTimedOut | ErrorCode::NotEnoughReplicasAfterAppend) => code,
-        // Clients would take this for a success.
+        // Clients would treat this code as a success.
         ErrorCode::DuplicateSequenceNumber => ErrorCode::NotEnoughReplicasAfterAppend,
         code if code.is_retriable() || code == ErrorCode::InconsistentClusterId => {
             ErrorCode::NotEnoughReplicas
@@ -112,7 +112,7 @@ impl Drop for Sent {
 }
 
 impl Mirrors {
-    /// Returns a future to await first, if a cut-over holds the producers of one of these topics. It takes at most `timeout`.
+    /// If a cut-over holds the producers of one of `topics`, returns a future that waits up to `timeout` for its end.
     pub(crate) fn await_cutover(
         &self,
         topics: impl Iterator<Item = Name>,
@@ -132,7 +132,7 @@ impl Mirrors {
     }
 
     /// Sends the batches of a request to their sources at once. `connection` is the number of the client's connection.
-    /// The future yields an outcome for each within `timeout`. Dropping it does not take the batches back.
+    /// The future yields an outcome for each batch within `timeout`. Dropping it does not cancel the requests.
     pub(crate) fn forward(
         &self,
         batches: Vec<Batch>,
@@ -274,7 +274,7 @@ fn send(batches: &[Batch], connection: u64) -> BoxFuture<'static, Result<Answers
 }
 
 impl Sent {
-    /// Waits until the batch that the source has answered for is committed here.
+    /// Given the source's `answer`, waits until the mirror has copied the batch back and committed it here.
     async fn await_return(mut self, answer: Result<PartitionProduceResponse, Error>) -> Outcome {
         self.is_appended =
             answer.as_ref().is_ok_and(|one| one.error_code.is_none() && one.base_offset >= self.end);
@@ -283,7 +283,7 @@ impl Sent {
         if let Ok(unknown @ PartitionProduceResponse { error_code: ErrorCode::UnknownProducerId, .. }) =
             answer
         {
-            // The producer decides by the source's log start how to go on.
+            // Pass the response on unchanged: the producer needs the source's log start offset to handle this error.
             return Ok(unknown);
         }
         let answer = answer.and_then(|answer| {
@@ -340,7 +340,7 @@ impl Sent {
             batch.has_producer().then(|| (batch.producer_id(), batch.producer_epoch(), batch.base_sequence()))
         };
         let found = blocking::run(mirror.env(), read).await;
-        // If the log no longer has a batch there, only its producer's state can show that it had this one.
+        // If the log no longer has a batch at that offset, use the producer state to check that ours was appended.
         let was_here = || {
             let sent = header.view();
             let has_passed = |one: ProducerSummary| {

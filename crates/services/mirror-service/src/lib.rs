@@ -1,7 +1,7 @@
 //! Mirroring: topics that are copies of another cluster's, with the same offsets (docs/design/mirroring.md).
 //!
-//! Batches, epochs, producer ids and topic ids are never changed. What a mirror is to do is stored in the metadata log,
-//! and every part here acts on that alone, so any broker can take over from any other.
+//! Batches keep their producer ids and, where possible, their bytes and epochs. Every module acts only on the mirror's
+//! settings and state in the metadata log, so any broker can take over from any other.
 //!
 //! - [`copy`] fetches the partitions that this broker leads, and [`forward`] sends their producers' batches back.
 //! - [`coordinator`] runs on one broker. It follows the source's topics ([`survey`]), and drives a [`cutover`].

@@ -28,7 +28,7 @@ use crate::{copy, forward};
 /// How long the controller, or another broker, may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The topics that a mirror fills or has filled, by name.
+/// The topics that a mirror is copying or has copied, by name.
 pub(crate) type Topics = SortedMap<Name, MirroredTopic>;
 
 /// A mirror's settings and topics, from a metadata image that this broker's partitions have already applied.

@@ -1,4 +1,4 @@
-//! The mirrors' part in Produce.
+//! The Produce hook for mirrored topics.
 //!
 //! A mirrored topic refuses producers, unless it forwards their batches to its source. During the last step of a
 //! cut-over, a request waits before it is validated.
@@ -69,7 +69,7 @@ impl ProduceHook for Mirrors {
         if arrival.topic.writer != Writer::Mirror {
             return self.check_retry(arrival).map(|()| Route::Append);
         }
-        // Only the source's registry may decide on schemas.
+        // Never forward writes to the schema topic: only the source's registry may write to it.
         if self.coordinators.cluster.internal_topic(&arrival.partition.name.topic).is_some() {
             return Err(Refused::new(ErrorCode::PolicyViolation, MIRRORED_SCHEMAS));
         }

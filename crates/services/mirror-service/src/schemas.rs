@@ -1,8 +1,8 @@
 //! Finds the schema ids that mean one schema at the source and another here.
 //!
-//! A record names its schema by id alone, so such a record would be decoded wrongly, possibly without an error. A topic
-//! whose subjects have such an id is not mirrored, and one that gets it later is reported. The registry here causes
-//! none: it takes new ids from [a range of its own](chronik_registry::model::IdRange).
+//! A record refers to its schema only by id, so a record with a clashing id would be decoded wrongly, possibly without
+//! an error. A topic whose subjects have a clash is not mirrored, and a clash that appears later is reported. The local
+//! registry creates no new clashes: it takes ids from [a range of its own](chronik_registry::model::IdRange).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,7 +34,7 @@ const BYTES_MAX: usize = 256 << 20;
 pub(crate) struct Comparison {
     /// The topic id and end offset of both registries' topics. The comparison stays valid until they change.
     basis: Option<[(TopicId, Offset); 2]>,
-    /// The source's subjects that have an id of another schema here, each with the first such id.
+    /// The source's subjects that have a clashing schema id, each with its first clashing id.
     clashes: SortedMap<String, SchemaId>,
 }
 

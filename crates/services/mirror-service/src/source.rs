@@ -20,9 +20,9 @@ use chronik_wire::messages::MetadataResponse;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
-/// How long the source may take to answer. A tiered one reads from its bucket first.
+/// The request timeout. It is long because the source may have to read from tiered storage.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
-/// How long it may take to answer Metadata, after which another of its brokers is asked.
+/// The timeout of a Metadata request, after which another broker of the source is asked.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) struct Source {
@@ -106,7 +106,7 @@ impl Source {
         self.route.refresh(topics.into_iter().map(TopicRef::Name).collect()).await
     }
 
-    /// Returns a partition's leader, as far as it has been looked up.
+    /// Returns a partition's leader from the cached metadata.
     pub(crate) fn leader(&self, partition: &PartitionRef) -> Result<Leader, Error> {
         self.route.leader(partition)
     }
@@ -156,7 +156,7 @@ impl Route for CheckedRoute {
     }
 }
 
-/// Names a partition to the source, where its topic may have another id.
+/// Refers to a partition by topic name, since the topic may have a different id at the source.
 pub(crate) fn by_name(at: &TopicPartition) -> PartitionRef {
     TopicRef::Name(at.topic.clone()).partition(at.partition)
 }

@@ -1,4 +1,4 @@
-//! What a broker tells about its mirrors: their status, and the metrics.
+//! The status and metrics that a broker reports for its mirrors.
 
 use std::fmt::Display;
 use std::sync::Arc;

@@ -26,7 +26,7 @@ pub(crate) const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
 pub(crate) const COMPRESSION_TYPE: &str = "compression.type";
 /// The most topics in one DescribeConfigs request.
 const DESCRIBED_MAX: usize = 200;
-/// How many such requests share a round trip. Other requests wait behind their responses.
+/// How many such requests are pipelined. The number is small because other requests queue behind their responses.
 const PIPELINED_MAX: usize = 5;
 
 /// The settings of each topic, or why they cannot be read.
@@ -37,7 +37,7 @@ pub(crate) fn is_named(patterns: &[String], topic: &str) -> bool {
     patterns.iter().any(|pattern| matches_pattern(pattern, topic))
 }
 
-/// Describes the source's topics that are `wanted`: of the `named` ones, or else of all. Internal topics are left out.
+/// Describes the source's non-internal topics that pass the filter `wanted`. With `named`, only those are considered.
 pub(crate) async fn survey(
     source: &Source,
     named: Option<&[Name]>,
@@ -107,7 +107,7 @@ pub(crate) async fn survey(
     Ok(Survey { cluster_id: metadata.cluster_id.as_deref().map(str::to_owned), topics: topics.collect() })
 }
 
-/// Returns those of the topics that the source has itself mirrored. Only Chronik has any.
+/// Returns the mirror state of each topic that the source has itself mirrored. Empty unless the source is Chronik.
 async fn mirrored_at(source: &Source, topics: &[Name]) -> Result<SortedMap<String, MirroredTopic>, Error> {
     let call = |part: &[Name]| DescribeTopicState { topics: part.iter().map(ToString::to_string).collect() };
     let replies = match ask_in_parts(source, topics, call).await {

@@ -1,7 +1,7 @@
 //! Finds the *unmoved* producers: those that still write directly to the source of a forwarding topic. No I/O.
 //!
-//! A producer id does not show who has moved: all producers without idempotence have -1, and any may move back.
-//! So records are counted. Those that the copy brings beyond what was forwarded were written at the source.
+//! Producer ids alone cannot show which producers have moved: non-idempotent producers all use -1, and a producer may
+//! move back. So records are counted: copied records in excess of the forwarded ones were written directly.
 
 use chronik_broker_core::produce::RESERVED_EPOCHS;
 use chronik_broker_core::replicas::replication::Key;
@@ -11,7 +11,7 @@ use chronik_types::{Millis, Name, ProducerId, SortedMap};
 
 /// How long a producer is remembered.
 const MEMORY_MS: i64 = 60_000;
-/// The most producers that are remembered. Then the older half is forgotten.
+/// The maximum number of tracked producers. At this limit, the older half is evicted.
 const PRODUCERS_MAX: usize = 10_000;
 
 #[derive(Default)]
@@ -36,7 +36,7 @@ impl Producers {
         }
     }
 
-    /// Notes that a forwarded batch is not known to come back. If it does, its producer counts as unmoved.
+    /// Stops expecting a batch whose forwarding failed. If it is copied back anyway, its producer counts as unmoved.
     pub(crate) fn note_failed(&mut self, partition: Key, batch: Header<'_>) {
         self.take_expected(partition, batch);
     }

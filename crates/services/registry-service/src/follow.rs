@@ -22,7 +22,7 @@ use futures_util::future::join;
 use super::{PARTITION, Registry, Snapshot, TIMEOUT};
 
 const READ: Read = Read { bytes_max: 1 << 20, wait: Duration::from_secs(5), is_committed: false };
-/// How often a broker that may be fenced checks whether it still may be.
+/// The polling interval while this broker waits to be sure that it is not fenced.
 const FENCED_POLL: Duration = Duration::from_millis(50);
 
 /// The records of one fetch.
@@ -31,7 +31,7 @@ struct Chunk {
     next: Offset,
     /// Whether the records reach the high watermark.
     is_last: bool,
-    /// Whether the state must be built anew from `next` on.
+    /// Whether the state must be discarded and rebuilt, starting at `next`.
     restarts: bool,
 }
 
@@ -40,7 +40,7 @@ impl Registry {
         self.cluster.image().state.topic_id(&self.config.topic)
     }
 
-    /// Returns the mirror that fills the topic, if there is one.
+    /// Returns the name of the mirror that is copying the topic from another cluster, if there is one.
     pub(super) fn mirror(&self) -> Option<Arc<str>> {
         let mirrored = self.cluster.image().state.mirrored(&self.config.topic)?;
         mirrored.state.is_read_only().then_some(mirrored.mirror)

@@ -1,8 +1,8 @@
 //! Finds the leader of another registry that uses the same topic.
 //!
 //! The instances of Confluent's registry and of Karapace elect their leader in a classic group with the protocol type
-//! `sr`, whose assignment has its address. That leader expects no other writers, so brokers register nothing while the
-//! group has members. Any client can write an assignment, so the address is used only if the operator has listed it.
+//! `sr`. The assignment holds the leader's address. That leader expects no other writers, so brokers register nothing
+//! while the group has members. Any client can write an assignment, so only addresses listed by the operator are used.
 
 use chronik_broker_core::coordinators::topics::CoordinatorTopic;
 use chronik_client::peers::Purpose;

@@ -1,8 +1,8 @@
 //! Keeps the default compatibility level of the registry that is being taken over.
 //!
 //! That level is in the other registry's configuration file, and would be lost when that registry is shut down. So
-//! every broker asks its leader for the level, and appends it to the topic. No other record is written while another
-//! registry leads. This one is safe: it configures an unused subject, so it affects none of that leader's decisions.
+//! every broker asks the other registry's leader for the level, and appends it to the topic. This is the only record
+//! written while another registry leads. It is safe because it configures an unused subject.
 
 use chronik_registry::api::Response;
 use chronik_registry::model::Level;
@@ -13,7 +13,8 @@ use super::write::batch_of;
 use super::{PARTITION, Registry, TIMEOUT};
 
 impl Registry {
-    /// Asks the other registry's leader with `get`, which takes a URL. Returns whether there is such a leader.
+    /// Fetches the other registry's default level with `get`, which takes a URL, and stores it if necessary. Returns
+    /// false if no other registry leads, or the level cannot be stored at the moment.
     ///
     /// # Errors
     /// That leader is not among the configured ones or reports no level, or the topic cannot be read or written.

@@ -1,5 +1,5 @@
-//! The schema registry of a broker: it follows `_schemas`, answers from what it has read, and has writes
-//! decided by the leader of that partition.
+//! The schema registry of a broker. It consumes `_schemas`, serves reads from the resulting state, and sends writes
+//! to the leader of that topic's partition.
 //!
 //! A request is first evaluated against this node's state, and answered at once if it succeeds without a write.
 //! Otherwise the node catches up with the topic and tries again, so that stale state causes no error. A request that
@@ -43,12 +43,12 @@ const PARTITION: PartitionIndex = PartitionIndex(0);
 /// The longest that a request waits for one step: a leader, a commit, or the topic's records.
 const TIMEOUT: Duration = Duration::from_secs(8);
 
-/// The client on whose behalf a request is decided.
+/// The client that has sent a request.
 pub trait Requester: Access + Compute + Send + Sync {
     /// Returns the client's principal and address, encoded for a forwarded request.
     fn identity(&self) -> (Bytes, Bytes);
 
-    /// Returns the party, such as a user, that the request counts for when writers take turns.
+    /// Returns the party, such as a user, under which the request is queued. Writes are served fairly between parties.
     fn party(&self) -> Party;
 
     /// Charges processing time to the client's request quota.
@@ -61,7 +61,7 @@ pub trait Requester: Access + Compute + Send + Sync {
     /// The client's current throttle time, if that already exceeds `wait_max`.
     fn charge_write(&self, bytes: usize, wait_max: Duration) -> Result<(), Duration>;
 
-    /// Waits until the audit log can keep another change of the client. Fails with the reason if it cannot in time.
+    /// Waits until the audit log has room for another change by the client. On a timeout, fails with the reason.
     fn await_audit(&self) -> BoxFuture<'_, Result<(), String>>;
 
     /// Begins the audit log's record of a change.
@@ -123,7 +123,7 @@ pub struct Registry {
 }
 
 impl Registry {
-    /// Creates the registry, if this node is a broker that has it switched on.
+    /// Creates the registry, if this node is a broker and the registry is enabled.
     pub fn new(coordinators: &Arc<Coordinators>) -> Option<Arc<Registry>> {
         let cluster = &coordinators.cluster;
         if !cluster.options.is_broker {
@@ -180,7 +180,7 @@ impl Registry {
         }
         let bytes = outcome.records.iter().map(Record::bytes).sum();
         let is_partial = outcome.is_partial;
-        // Free the decision now: the leader decides again, and many writes may be queued for it.
+        // Free the records now: the leader evaluates the request again, and many writes may be queued for it.
         drop((outcome, snapshot));
         requester.charge_write(bytes, TIMEOUT).map_err(|debt| {
             Code::OverQuota.with(format!(
@@ -267,7 +267,7 @@ impl Registry {
     }
 }
 
-/// Audits a write with its outcome, and with the id that a schema has got.
+/// Completes a write's audit record with the outcome, and with the schema id in the response, if any.
 fn end_audit(mut record: AuditRecord, answer: &Result<RegistryAnswer, Error>) {
     let outcome = match answer {
         Ok(RegistryAnswer::Response(response)) => {

@@ -1,7 +1,7 @@
 //! Checks produced records against the registry, for topics that ask for it.
 //!
-//! Null keys and values pass, and so do their placeholders in a dead letter. A cheap batch is checked on its
-//! connection's thread, and others in the background. An unknown schema id may just have been registered through
+//! Null keys and values pass, and so do their placeholders in a dead letter. A cheap check runs on the connection's
+//! thread, and an expensive check in the background. An unknown schema id may just have been registered through
 //! another node, so this node catches up with `_schemas` before it rejects the batch.
 
 use std::sync::Arc;
@@ -30,9 +30,9 @@ use super::Registry;
 
 const NO_REGISTRY: &str = "The topic validates records against their schemas, but this broker has no registry: set \
                            chronik.registry.listener on every broker.";
-/// The most invalid records that a response names. Checking stops there, unless they are only counted.
+/// The maximum number of invalid records listed in a response. If the topic rejects them, checking stops at this limit.
 const RECORD_ERRORS_MAX: usize = 20;
-/// The most schemas that are remembered while one batch is checked. They stay in memory, whatever the cache drops.
+/// The maximum number of schemas that the check of one batch keeps in memory, even if the cache evicts them.
 const PINNED_SCHEMAS_MAX: usize = 4;
 
 /// A batch that is to be checked.

@@ -1,4 +1,4 @@
-//! Writes to `_schemas`. Only the leader of its partition decides and appends.
+//! Writes to `_schemas`. Only the leader of its partition evaluates a write request and appends the records.
 //!
 //! The append succeeds only if the leader epoch and the log end offset are unchanged since the request was evaluated.
 //! So no write is based on stale state, and no schema id is assigned twice.
@@ -102,9 +102,9 @@ impl Registry {
         Ok(answer)
     }
 
-    /// Returns the range from which to take new ids, if mirrored records may have schema ids that this registry does
-    /// not know. They cannot if all mirrored topics come from the source whose `_schemas` has moved here in a cut-over
-    /// that fenced it.
+    /// Returns this cluster's own range for new schema ids, if mirrored records may use ids unknown to this registry.
+    /// Returns `None` if nothing is mirrored, or if all mirrored topics come from one source whose `_schemas` has
+    /// moved here in a fenced cut-over.
     fn id_range(&self) -> Option<IdRange> {
         let image = self.cluster.image();
         let moved = image.state.mirrored(&self.config.topic).filter(|of| {
@@ -177,7 +177,7 @@ impl Registry {
         Ok((RegistryAnswer::Response(outcome.response), snapshot.next.plus(outcome.records.len() as i64)))
     }
 
-    /// Appends the records as one batch, so that all of them count or none.
+    /// Appends the records as one batch, so that they take effect atomically.
     async fn commit(
         &self,
         partition: &Arc<Partition>,

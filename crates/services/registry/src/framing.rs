@@ -1,4 +1,4 @@
-//! How a record names its schema: Confluent's wire format.
+//! How a record identifies its schema: Confluent's wire format.
 //!
 //! | where | bytes |
 //! | --- | --- |
@@ -6,7 +6,7 @@
 //! | in the header `__key_schema_id` or `__value_schema_id` | `01`, the GUID (16 bytes), the indexes |
 //!
 //! Either marker may be in either place. The indexes are zigzag varints: their count, then the position of
-//! the message at each level of its file. A count of 0 stands for the first message.
+//! the message at each level of its file. A count of 0 means the first message.
 
 use std::fmt;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 use crate::model::{Guid, SchemaId};
 
-/// The deepest nesting of messages that indexes may name.
+/// The maximum number of message indexes, and so the maximum nesting depth of a message.
 const INDEXES_MAX: u32 = 100;
 
 /// The key or the value of a record.
@@ -99,8 +99,8 @@ impl Identifier {
     }
 }
 
-/// A key or a value that seems to name a schema. Any bytes that begin with a marker and are long enough for an
-/// identifier qualify.
+/// A key or a value that seems to have a schema identifier. Any bytes that begin with a marker and are long enough for
+/// an identifier qualify.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Framed<'a> {
     pub identifier: Identifier,
@@ -152,7 +152,7 @@ impl<'a> Framed<'a> {
         }
     }
 
-    /// Whether no message indexes precede the payload of this length, which [`Framed::read_with`] has passed on.
+    /// Whether the record has no message indexes, given the length of the payload that [`Framed::read_with`] accepted.
     pub fn lacks_indexes(&self, payload_bytes: usize) -> bool {
         self.in_header.is_none_or(<[u8]>::is_empty) && payload_bytes == self.rest.len()
     }

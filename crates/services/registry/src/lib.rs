@@ -5,7 +5,7 @@
 //! the response and the records that must be committed before it is sent. API and records are those of
 //! Confluent Schema Registry; topics that Karapace or Redpanda wrote load as well.
 //!
-//! Loading never parses a schema, and a stored text is never printed anew: it is the schema's identity.
+//! Loading never parses a schema. A stored schema's text is never reformatted, because the text is its identity.
 
 pub mod api;
 mod error;

@@ -19,7 +19,7 @@ const TENANT: &str = "default";
 /// The member of a config record that holds the highest id of a context. Other registries ignore it.
 pub(crate) const HIGHEST_ID: &str = "chronikHighestId";
 
-/// A record of `_schemas`. Without a value it removes what its key names.
+/// A record of `_schemas`. Without a value, it is a tombstone for its key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
     pub key: String,
@@ -145,7 +145,7 @@ impl Record {
     /// would let the id be reused.
     pub(crate) fn highest_id(context: &str, id: SchemaId) -> Record {
         let subject = name::join(context, name::HIGHEST_ID);
-        // Include a level, so that other registries take it for an ordinary config record.
+        // Include a level, so that other registries treat the record as an ordinary config record.
         let value = with_subject(Object::default(), &subject).with(Config::STORED_LEVEL, "BACKWARD");
         Key::Config(subject).with(value.with(HIGHEST_ID, id.0))
     }

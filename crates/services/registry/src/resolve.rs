@@ -53,7 +53,7 @@ impl RegistryState {
             .map_err(|error| Code::InvalidSchema.with(format!("Invalid {} schema: {error}", content.format)))
     }
 
-    /// Returns the version that a reference names, even a soft-deleted one.
+    /// Returns the version that a reference points to, even if it is soft-deleted.
     pub(crate) fn referenced(&self, context: &str, reference: &Reference) -> Result<&Arc<Version>, Error> {
         let Reference { name, version, .. } = reference;
         let subject = name::within(context, &reference.subject);
@@ -77,7 +77,7 @@ impl RegistryState {
                 continue;
             }
             let version = self.referenced(context, reference)?;
-            // Count before descending, so that references in a circle use up the bound.
+            // Count before recursing, so that circular references reach the size limit.
             resolved.bytes += version.content.text.len() + 32 * version.content.references.len();
             if depth == DEPTH_MAX
                 || resolved.texts.len() >= DEPENDENCIES_MAX

@@ -1,4 +1,4 @@
-//! Finds the schema that a record of a topic names, and keeps the parsed schemas that records have needed.
+//! Finds the schema that a topic's record refers to, and caches parsed schemas.
 
 use std::sync::Arc;
 
@@ -25,9 +25,9 @@ pub enum Subjects {
 }
 
 impl RegistryState {
-    /// Returns the version that a record of `topic` names. A soft-deleted one counts: producers keep ids.
+    /// Returns the version that a record of `topic` refers to. It may be soft-deleted, since producers cache ids.
     ///
-    /// Ids are unique only within a context, and a record does not name its context. The default one is
+    /// Ids are unique only within a context, and a record does not specify its context. The default context is
     /// tried first.
     pub fn version_of_record(
         &self,
@@ -93,7 +93,7 @@ impl Version {
 /// A bounded cache of parsed schemas. When it is full, the older half is dropped.
 #[derive(Default)]
 pub struct Parsed {
-    /// By the address of the content, which the entry keeps allocated.
+    /// Keyed by the address of the schema's `Content`. The entry holds an `Arc` to it, so the address is not reused.
     entries: IndexMap<usize, Entry>,
     bytes: usize,
 }

@@ -1,5 +1,5 @@
-//! The schedules' part in Produce: checks that the producer may write to the target, and that each record is a valid
-//! request.
+//! The Produce hook for schedule topics. It checks that the producer may write to the schedule's target topic, and
+//! that each record is a valid request to deliver or cancel.
 
 use chronik_broker_core::produce::{Arrival, ProduceHook, Refused, Route, Sender};
 use chronik_calls::headers::{self, Request};
@@ -13,8 +13,8 @@ use crate::Schedules;
 use crate::partitioner::partition_of;
 use crate::target::authorize;
 
-/// The most that a batch may decompress to, unless `max.message.bytes` is higher. The leader stores its records again,
-/// uncompressed.
+/// The limit on a batch's decompressed size, unless `max.message.bytes` is higher. It is needed because the leader
+/// writes the batch's records to the log again, uncompressed.
 const PLAIN_BYTES_MAX: usize = 8 << 20;
 /// The most records that an error lists.
 const ERRORS_MAX: usize = 1000;
@@ -81,8 +81,8 @@ impl ProduceHook for Schedules {
     }
 
     fn admit(&self, arrival: &mut Arrival<'_>) -> Result<Route, Refused> {
-        // A `deliver-after` delay counts from this timestamp, so take it from the checked clock, not from one that may
-        // be wrong.
+        // A `deliver-after` delay counts from this timestamp, so use the cluster's checked clock rather than this
+        // node's wall clock, which may be wrong.
         let cluster = &self.coordinators.cluster;
         arrival.now = cluster.clocks.timestamp(&*cluster.env);
         Ok(Route::Append)

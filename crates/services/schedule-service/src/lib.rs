@@ -1,10 +1,10 @@
-//! Delivery at a given time: the leader of a schedule's partition appends each of its records to the target when it is
-//! due, exactly once (docs/design/schedules.md).
+//! Delayed delivery. A *schedule* is a topic whose records have due times. Each partition's leader appends a record to
+//! the schedule's *target* topic when the record is due, exactly once (docs/design/schedules.md).
 //!
 //! - [`check`] refuses a produced record that does not say when it is due.
-//! - [`store`] keeps the pending records, in the partition's own log. It does no I/O but through [`source`].
+//! - [`store`] keeps the pending records, in the partition's own log. All of its I/O goes through [`source`].
 //! - [`task`] drives one store, and [`target`] sends its *rounds*, the due records that go to the target together.
-//!   [`status`] has what they tell others.
+//! - [`status`] shares a task's progress with requests and metrics.
 //!
 //! Without a schedule, the only work is to look at the topics that change.
 
@@ -54,7 +54,7 @@ pub struct Schedules {
     targets: Mutex<SortedMap<Name, Weak<Connections>>>,
     /// The broker's settings at the last plan.
     config: Mutex<Arc<BrokerConfig>>,
-    /// The number of partitions among which the buffer is divided.
+    /// The number of partitions with a running task. The memory for schedules is divided among them.
     running: AtomicUsize,
 }
 
@@ -123,7 +123,7 @@ impl Schedules {
         })
     }
 
-    /// Returns the state of the partitions that this broker leads, of the schedules that `is_wanted` accepts.
+    /// Returns the status of each partition that this broker leads, for the schedules that `is_wanted` accepts.
     pub async fn status(&self, is_wanted: impl Fn(&str) -> bool) -> Vec<Status> {
         let mut handles = self.all();
         handles.retain(|handle| is_wanted(&handle.name.topic));
@@ -170,8 +170,8 @@ impl Schedules {
         self.coordinators.cluster.supervisor.tasks(DELIVERY)
     }
 
-    /// Returns the connections to a topic's target, if the topic is a schedule. Returns `None` for a schedule that a
-    /// mirror or a restore fills, since its source delivers the records.
+    /// Returns the connections to a topic's target, if the topic is a schedule. Returns `None` while a mirror or a
+    /// restore is copying the schedule, since the source cluster then delivers the records.
     fn connections(&self, change: &ImageChange, topic: &Name) -> Option<Arc<Connections>> {
         let cluster = &self.coordinators.cluster;
         change.image.state.config(&ConfigResource::topic(Arc::clone(topic)))?.get(Schedule::TARGET)?;

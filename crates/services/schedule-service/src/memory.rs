@@ -1,7 +1,7 @@
 //! The working memory of one partition of a schedule, out of the node's budget.
 //!
-//! The store claims memory as it finds out how large a batch, a page or a round is. A claim never waits: if it fails,
-//! the task drops what it holds, waits for its turn, and repeats the step.
+//! The store claims memory as it learns the size of the data that it reads or sends. A claim never waits: if it fails,
+//! the task releases its memory, queues for the larger amount, and repeats the step.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,7 +42,7 @@ impl WorkingMemory {
         if bytes <= UNCLAIMED_BYTES_MAX || bytes <= self.bytes() {
             return Ok(());
         }
-        // Some room to grow, so that a step is not repeated for each further record.
+        // Reserve some headroom, so that a step is not repeated for each further record.
         let bytes = bytes + bytes.min(4 << 20) / 4;
         let permit =
             self.cluster.budget.try_reserve(&self.owner, bytes * COPIES).ok_or(Fault::Memory(bytes))?;

@@ -3,7 +3,7 @@
 use chronik_config::Partitioner;
 use chronik_types::{PartitionIndex, java};
 
-/// Returns the one of `count` partitions to which a producer with this partitioner sends a key.
+/// Returns the partition that `partitioner` chooses for `key` in a topic with `count` partitions.
 pub(crate) fn partition_of(partitioner: Partitioner, key: &[u8], count: i32) -> PartitionIndex {
     let count = count.max(1);
     PartitionIndex(match partitioner {

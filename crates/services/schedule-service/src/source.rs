@@ -17,7 +17,7 @@ use chronik_types::{ErrorCode, LeaderEpoch, Millis, Offset};
 use crate::memory::WorkingMemory;
 use crate::store::{Fault, Log};
 
-/// How often a task that waits for a commit looks whether others need its memory.
+/// How often a task that waits for a commit checks whether other tasks need its memory.
 const TURN_CHECK: Duration = Duration::from_secs(1);
 /// The largest read that is done on the calling thread, if its data is in the page cache.
 const INLINE_BYTES_MAX: usize = 64 << 10;

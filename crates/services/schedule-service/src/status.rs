@@ -21,7 +21,7 @@ use crate::target::Connections;
 const QUERIES_MAX: usize = 16;
 /// The least time between two warnings of one kind.
 const WARNING_PAUSE: Duration = Duration::from_mins(1);
-/// The area of the problems that keep records from being delivered.
+/// The key under which delivery problems are reported to the task's `Monitor`.
 const AREA: &str = "delivery";
 const STALLED_AFTER: Duration = Duration::from_secs(10);
 const STALLED: &str =
@@ -39,7 +39,7 @@ pub(crate) struct Handle {
     pub(crate) watch: Arc<Watch>,
     pub(crate) progress: Mutex<Progress>,
     pub(crate) delivered: Counter,
-    /// Counts the cancellations whose id named no pending record.
+    /// Counts the cancellations whose id matched no pending record.
     pub(crate) unmatched: Counter,
     pub(crate) queries: Mutex<Vec<Arc<Query>>>,
 }
@@ -116,7 +116,7 @@ impl Handle {
         query
     }
 
-    /// Returns the queries for one pass. Only one of them lists records, since due records wait while it reads.
+    /// Takes the queries for one pass of the task. At most one is a listing, since a listing delays due records.
     pub(crate) fn take_queries(&self) -> Vec<Arc<Query>> {
         let mut queries = self.queries.lock();
         queries.retain(Query::is_awaited);

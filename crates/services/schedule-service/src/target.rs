@@ -33,7 +33,7 @@ const ROUND_BYTES_MAX: usize = 1 << 20;
 /// The timeout of one attempt. It is also how long a round may fail before the problem is reported.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A target that can take records, as far as the image tells.
+/// A target topic that accepts records, according to the metadata image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Target {
     pub(crate) id: TopicId,
@@ -51,7 +51,7 @@ pub(crate) fn authorize(cluster: &Cluster, schedule: &str, target: &str) -> Resu
 impl Target {
     /// Looks up a schedule's target in the image, and checks that it can take records.
     ///
-    /// Errors: why records have to wait, and what to do.
+    /// The error is a message for the operator: why records have to wait, and what to do.
     pub(crate) fn find(cluster: &Cluster, schedule: &str, name: &Name) -> Result<Target, String> {
         authorize(cluster, schedule, name).map_err(|error| error.to_string())?;
         let image = cluster.image();
@@ -154,7 +154,7 @@ impl Sender {
         outcomes
     }
 
-    /// Whether `target` is the topic that the round was made for, or a mirror's copy of that under another id.
+    /// Whether `target` is the topic that the round was made for, or a mirror's copy of that topic under another id.
     fn continues(&self, name: &str, target: Target, round: Round) -> bool {
         let is_copy =
             || self.cluster.image().state.mirrored(name).is_some_and(|of| of.source_id == round.target);
@@ -269,7 +269,7 @@ impl Sender {
     }
 }
 
-/// Waits until a leader has committed all that it has now. Each lookup names its epoch, and so fails after an election.
+/// Waits until the leader's high watermark reaches its current log end. Fails if the leader epoch changes meanwhile.
 async fn await_commit(env: &dyn Env, leader: &Arc<Channel>, partition: Routed) -> Result<(), Error> {
     let ask = |lookup: Lookup| lookup.ask_one(leader, ATTEMPT_TIMEOUT, partition.clone());
     let log_end = ask(Lookup { replica: DEBUGGING_REPLICA, ..Lookup::at(LATEST) }).await?;

@@ -2,7 +2,7 @@
 //!
 //! Each pass ingests what is committed, answers queries, begins the next round if the last is settled, and flushes or
 //! compacts the store. A *round* is a set of due records that go to the target together. Rounds are sent by a task of
-//! their own, so that cancellations and queries go on while the target takes nothing.
+//! their own, so that cancellations and queries are still served while the target is unavailable.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ use crate::target::{Sender, Target};
 const PACE: Duration = Duration::from_millis(25);
 /// How long a checkpoint that records the end of a round may be delayed, if no other round follows.
 const SAVE_DELAY_MS: i64 = 200;
-/// How long before they are due records are read into the cache.
+/// Records are prefetched into the page cache this long before they are due.
 const READ_AHEAD_MS: i64 = 2000;
 /// How long an open transaction may hold up a due record before the operator is told.
 const HELD_MS_MAX: i64 = 10_000;
@@ -49,7 +49,7 @@ struct Task<'a> {
     children: Arc<Tasks>,
     store: Store,
     kept: Kept,
-    /// The log's end when the store was loaded. The records before it may have been carried out already.
+    /// The log's end when the store was loaded. A former leader may already have processed the records before it.
     loaded_end: Offset,
     /// The slot that receives the outcomes of the round that is being sent.
     sending: Option<Settled>,
@@ -59,7 +59,7 @@ struct Task<'a> {
     save_at: Option<Millis>,
     /// The last time at which no record was due.
     idle_at: Millis,
-    /// Whether the last pass left records that were due, although the target takes them.
+    /// Whether the last pass left due records behind, although the target accepts records.
     has_backlog: bool,
     /// No table is compacted before this time.
     carry_at: Millis,
@@ -239,7 +239,7 @@ impl Task<'_> {
     }
 
     /// Makes one pass. Returns the time from its start until the next pass is due, or `None` if only a commit or a
-    /// query calls for one. That time is measured from the same clock reading that decides what is due, so it is zero
+    /// query requires one. That time is measured from the same clock reading that decides what is due, so it is zero
     /// only if this pass has left work.
     async fn pass(&mut self, queries: &[Arc<Query>]) -> Result<Option<Duration>, Fault> {
         let settings = self.source.partition.settings();
@@ -328,8 +328,8 @@ impl Task<'_> {
         self.cluster.image().state.topic(self.handle.topic_id).map(|topic| topic.partitions.len() as i32)
     }
 
-    /// Reads the cancellations that are not stable yet. Before a round, that includes those which are not even
-    /// committed, since `acks=1` has acknowledged them.
+    /// Reads the cancellations beyond the last stable offset. Before a round begins, first waits until the whole log is
+    /// committed, since a cancellation sent with `acks=1` is acknowledged before its commit.
     async fn read_unstable(&mut self, offsets: &Offsets, now: Millis, has_target: bool) -> Result<(), Fault> {
         let is_due = self.store.next_due().is_some_and(|due| due <= now);
         let mut until = offsets.high_watermark;
@@ -414,7 +414,7 @@ impl Task<'_> {
         self.producer = Some((producer, epoch));
         let keyless = PartitionIndex(self.handle.name.partition.0 % target.partitions.max(1));
         // If the target has as many partitions as the schedule, keep the partition that the producer chose, unless the
-        // schedule names a partitioner.
+        // schedule specifies a partitioner.
         let own = self.partitions();
         let named = self.source.partition.settings().topic.schedule.as_ref().and_then(|it| it.partitioner);
         let partitioner = named.or((own != Some(target.partitions)).then_some(Partitioner::default()));
@@ -470,8 +470,9 @@ impl Task<'_> {
         Ok([carry_at, self.store.flush_time(retention), release_at].into_iter().flatten().min())
     }
 
-    /// Lets retention delete what a checkpoint no longer needs. That waits for one retention check, so that a mirror
-    /// has the checkpoint first, and in a tiered topic for its upload. Returns when to look again.
+    /// Lets retention delete the offsets that a checkpoint no longer needs. The release is delayed by one retention
+    /// check interval, so that a mirror can copy the checkpoint first. In a tiered topic, it also waits until the
+    /// checkpoint is uploaded. Returns when to call this again.
     fn release(&mut self, topic: &TopicConfig) -> Option<Duration> {
         let since = self.cluster.env.elapsed();
         let current =
@@ -501,7 +502,8 @@ impl Task<'_> {
         Some(interval.min(SLEEP_MAX))
     }
 
-    /// Shows the store's state to queries and metrics. While a round is being sent, its task reports the problems.
+    /// Publishes the store's state for queries and metrics. While a round is being sent, a reported problem is not
+    /// cleared, since it may come from the sending task.
     fn publish(&self, problem: Option<String>) {
         self.count();
         if problem.is_some() || self.sending.is_none() {

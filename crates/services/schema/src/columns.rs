@@ -1,7 +1,7 @@
 //! Reads payloads into columns, without building a value.
 //!
-//! A schema is compiled once into a [`crate::Plan`]. Its [`Shape`] is a finite tree of types that all three formats share, and
-//! reading a payload tells a [`Sink`] which nodes of that tree have a value. What is null is not mentioned.
+//! A schema is compiled once into a [`crate::Plan`]. The plan's [`Shape`] is a finite tree of types, the same for all
+//! three schema formats. Reading a payload calls a [`Sink`] for each node of that tree that is not null.
 //! docs/reference/table-columns.md lists the type that each type of a schema becomes.
 
 use std::ops::Range;
@@ -70,7 +70,7 @@ pub struct Shape {
     pub root: NodeId,
     /// The full name of the record or the message, or the title of a JSON Schema.
     pub name: Option<String>,
-    /// The structs that stand for a union, with a field for each branch.
+    /// The structs that represent a union, with a field for each branch.
     pub unions: Vec<NodeId>,
     /// The memory that the names of its fields take, as far as a compiler has counted it.
     pub name_bytes: usize,
@@ -89,7 +89,7 @@ pub enum Value<'a> {
     Decimal(i128),
 }
 
-/// A sink takes no more of this payload.
+/// The error with which a sink refuses the rest of a payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TooLarge;
 
@@ -117,7 +117,7 @@ pub trait Sink {
     /// # Errors
     /// The sink takes no more of this payload.
     fn json(&mut self, node: NodeId, value: Json) -> Result<(), TooLarge>;
-    /// Notes that a valid payload has a part for which its shape has no place.
+    /// Reports that a part of a valid payload is dropped, because the shape cannot represent it.
     fn omit(&mut self, why: &'static str);
 }
 

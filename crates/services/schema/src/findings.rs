@@ -16,7 +16,7 @@ pub(crate) struct Findings {
 }
 
 impl Findings {
-    /// Adds a finding of this kind. `describe` gives everything else, if the finding is kept.
+    /// Adds a finding of this kind. `describe` builds the other fields, and is called only if the finding is kept.
     pub(crate) fn add(&mut self, kind: &'static str, describe: impl FnOnce() -> Incompatibility) {
         let count = self.counts.entry(kind).or_default();
         *count += 1;

@@ -44,7 +44,7 @@ pub struct SyntaxError {
 /// What a parser accepts beyond RFC 8259.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Leniency {
-    /// Comments as in Java count as white space, up to the end of the value.
+    /// Java-style comments count as white space, except after the top-level value.
     pub comments: bool,
     /// Whatever follows the first value is ignored.
     pub trailing_text: bool,
@@ -90,7 +90,7 @@ impl Json {
     /// Parses the value at the start of `text`, and returns it with what follows it.
     ///
     /// # Errors
-    /// The text does not start with a JSON value, or that is nested too deeply.
+    /// The text does not start with a JSON value, or the value is nested too deeply.
     pub fn parse_first(text: &str) -> Result<(Json, &str), SyntaxError> {
         let mut parser = Parser { text, ..Parser::default() };
         Ok((parser.value(0)?, parser.rest()))
@@ -282,8 +282,8 @@ fn needs_escape(byte: u8) -> bool {
     byte < 0x20 || byte == b'"' || byte == b'\\'
 }
 
-/// Copies the content of a string, up to its end or to an escape other than that of a quote. A schema inside a string has
-/// one of those every few bytes. Returns how many bytes were read and written.
+/// Copies a string's content and unescapes `\"`, until the string ends or has any other escape. This is the fast path
+/// for a schema embedded in a string, which has many escaped quotes. Returns how many bytes were read and written.
 fn unescape_quotes(text: &[u8], into: &mut [u8]) -> (usize, usize) {
     let mut rest = text;
     for (written, slot) in into.iter_mut().enumerate() {

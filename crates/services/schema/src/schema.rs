@@ -78,7 +78,7 @@ pub enum Notation {
     /// The format's own JSON encoding.
     Standard,
     /// For people: `12.34` and `"2027-01-07"` for logical types, and a union's value without the name of its branch
-    /// unless it could be of another one.
+    /// unless the value could belong to another branch.
     Plain,
 }
 
@@ -114,7 +114,7 @@ pub struct Tagged {
     pub tags: Vec<String>,
 }
 
-/// Why a text is no schema: what is wrong, and where.
+/// Why a text is not a valid schema: what is wrong, and where.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct InvalidSchema(pub String);
@@ -182,7 +182,7 @@ macro_rules! each {
     };
 }
 
-/// Evaluates an expression with two schemas of the same format, or another one if their formats differ.
+/// Evaluates `$body` with two schemas of the same format, or `$differ` if their formats differ.
 macro_rules! both {
     ($this:expr, $other:expr, ($a:ident, $b:ident) => $body:expr, else $differ:expr) => {
         match (&$this.0, &$other.0) {
@@ -290,7 +290,7 @@ impl Schema {
         }
     }
 
-    /// Checks that `payload` is exactly one value of this schema, without building the value.
+    /// Checks that `payload` is exactly one value of this schema. For Avro and Protobuf, the value is not built.
     ///
     /// `message` is the position of a Protobuf message in its file. Other formats ignore it.
     ///
@@ -300,8 +300,8 @@ impl Schema {
         each!(self, schema => schema.validate(message, payload))
     }
 
-    /// Like [`Schema::validate`], for one of several payloads that share a limit on the work. Only JSON Schema needs
-    /// one: the work of the others follows from the payload's size.
+    /// Like [`Schema::validate`], for several payloads that share a work limit, `allowance`. Only JSON Schema uses the
+    /// limit: for the other formats, the payload's size bounds the work.
     ///
     /// # Errors
     /// The payload does not match the schema, or `allowance` is used up.
@@ -357,7 +357,7 @@ impl Schema {
     /// formats.
     ///
     /// # Errors
-    /// The Protobuf schema has no such message.
+    /// The Protobuf schema has no such message, or the payload does not match it.
     pub fn message_of(&self, message: &[u32], payload: &[u8]) -> Result<usize, InvalidPayload> {
         match &self.0 {
             Parsed::Protobuf(schema) => schema.message_of(message, payload),
@@ -383,7 +383,7 @@ impl Schema {
         }
     }
 
-    /// Reads a payload by one of this schema's plans. After an error, the sink has a part of it.
+    /// Reads a payload into `sink`, using one of this schema's plans. After an error, the sink may hold partial data.
     ///
     /// # Errors
     /// The payload does not match the schema, or is too large for the sink.
@@ -413,8 +413,8 @@ impl Schema {
         }
     }
 
-    /// Returns a value with the defaults of the properties that it lacks, if this is a JSON Schema that has some, and
-    /// the result is valid.
+    /// Returns `value` with the defaults of its missing properties filled in. Returns `None` if this is not a JSON
+    /// Schema, no default applies, or the result is invalid.
     pub fn with_defaults(&self, value: &Json) -> Option<Json> {
         if let Parsed::Json(schema) = &self.0 { schema.with_defaults(value) } else { None }
     }

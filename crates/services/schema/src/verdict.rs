@@ -4,7 +4,7 @@
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Incompatibility {
     /// Confluent's name of the rule, such as `TYPE_MISMATCH`. Tools search messages for it. Empty where
-    /// Confluent names no rule: for an Avro field whose aliases match several fields.
+    /// Confluent reports no rule: for an Avro field whose aliases match several fields.
     pub kind: &'static str,
     /// The field or type concerned, as its author would write it, such as `Order.lines[].price`.
     pub path: String,

@@ -1,4 +1,5 @@
-//! Answers the queries about paused and blocked records. The caller has authorized them.
+//! Answers the admin calls about records that are *paused* before a retry, or *blocked* behind another record with the
+//! same key. The calls are already authorized.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -55,7 +55,7 @@ impl Inbox {
         }
     }
 
-    /// Begins a pass, which yields each ready partition at most once. The next pass goes on where this one was left.
+    /// Begins a pass, which yields each ready partition at most once. The next pass resumes where this one stopped.
     pub fn pass(&self) -> impl Iterator<Item = PartitionId> + Send {
         self.0.lock().has_news = false;
         let mut first = None;

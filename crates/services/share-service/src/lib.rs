@@ -1,8 +1,8 @@
 //! The leader's side of share groups (KIP-932): share sessions, and the share partitions that they fetch from.
 //!
-//! A [`queue::Queue`] is the shell around one [`chronik_replica::share::SharePartition`]. It is created by the first
-//! fetch, has one [`task`], and ends with this broker's leadership or some time after its last session. A broker without
-//! share consumers has neither.
+//! A [`queue::Queue`] does the I/O for one [`chronik_replica::share::SharePartition`] state machine. It is created by
+//! the first fetch, has one [`task`], and ends with this broker's leadership or some time after its last session. A
+//! broker without share consumers has no queues and no tasks.
 //!
 //! Locks are taken in the order session, registry of queues, queue, inbox. No partition's lock is taken under a queue's.
 

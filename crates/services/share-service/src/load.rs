@@ -1,13 +1,14 @@
-//! Loads a share partition from the share coordinator, and checks later that the stored state is still its own.
+//! Loads a share partition from the share coordinator, and checks later that the stored state has not been replaced.
 //!
 //! Reading the state stores this leader's epoch, which fences the writes of the former leader. If no start offset is
 //! stored yet, `share.auto.offset.reset` chooses one, and that is durable before the first record is delivered.
 //!
-//! After an unclean election the state may refer to records that this log lacks, and whose offsets it gives to others.
-//! The state then goes back to where the logs diverge, as a consumer's position does (KIP-320).
+//! After an unclean election, the state may refer to lost records whose offsets this log reuses for new ones. The state
+//! is then rewound to where the logs diverge, as a consumer's position is (KIP-320).
 //!
-//! A partition is assigned only after its state was initialized. If an assigned one has none, the share coordinator's
-//! topic was deleted or has lost records, and the group coordinator will not initialize it again. So the leader does.
+//! A partition is assigned only after its state was initialized. So if an assigned partition has no state, the share
+//! coordinator's topic was deleted or has lost records. The group coordinator will not notice that, so the leader
+//! initializes the state again.
 //!
 //! While the share coordinator is unavailable, fetches return no records rather than an error, because Java's consumer
 //! treats a coordinator's error codes in a partition of a ShareFetch response as fatal.
@@ -183,7 +184,7 @@ impl Queue {
         self.read_state().await
     }
 
-    /// Removes from the stored state what it says about records that this log does not have.
+    /// Truncates the stored state where it refers to records that this log does not have.
     async fn undo_divergence(&self, stored: StoredState) -> Result<StoredState, ErrorCode> {
         if chronik_types::planted!(KeepSharePositionAfterDivergence) {
             return Ok(stored);

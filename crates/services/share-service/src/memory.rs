@@ -1,7 +1,7 @@
 //! Counts the paused and blocked records of a share partition in the node's budget (docs/design/budget.md).
 //!
-//! They count for the principal whose session has opened the share partition. Beyond that principal's share, none of
-//! its share partitions grows, and no large one is loaded.
+//! The memory is charged to the principal whose session opened the share partition. Once that principal has used up its
+//! part of the budget, its share partitions stop growing, and large ones are not loaded.
 
 use chronik_replica::share::SharePartition;
 use chronik_runtime::budget::{Budget, Kept};

@@ -4,7 +4,7 @@
 //! session and wakes the share partition's [`super::task`] if there is work for it. A panic under the lock closes
 //! the share partition, and the next fetch loads it again.
 //!
-//! An administrator may alter or delete a group's offsets while it has no members, and nobody tells the leader. So
+//! An administrator may alter or delete a group's offsets while it has no members, and the leader is not notified. So
 //! whenever a session adds the partition, nothing is delivered until the stored state has been checked again.
 
 use std::future::poll_fn;
@@ -167,7 +167,7 @@ impl Queue {
         self.is_closed.load(Ordering::Acquire)
     }
 
-    /// Returns what the sessions of a closed share partition tell their clients.
+    /// Returns the error that sessions report to their clients after this share partition has closed, if any.
     pub(super) fn refusal(&self) -> Option<Refusal> {
         match self.with_state(|state| state.closure)? {
             Closure::Refused(refusal) => Some(refusal),
@@ -223,8 +223,8 @@ impl Queue {
         LeaderEpoch(self.epoch.load(Ordering::Relaxed))
     }
 
-    /// Returns the offsets of the log. If this broker leads in the very next epoch too, no other has led in between, so
-    /// the share partition goes on with its locks.
+    /// Returns the offsets of the log. If this broker also leads in the very next epoch, no other broker has led in
+    /// between, so the share partition adopts that epoch and keeps its record locks.
     ///
     /// Errors: `NOT_LEADER_OR_FOLLOWER`.
     pub(super) fn log_offsets(&self) -> Result<LogOffsets, Refusal> {
@@ -291,7 +291,7 @@ impl Queue {
         Some(result)
     }
 
-    /// Calls `work` under the lock. It must not change what others wait for.
+    /// Calls `work` under the lock, but wakes nobody. For a change that others wait for, use [`Queue::change`].
     pub(super) fn with_state<T: Default>(&self, work: impl FnOnce(&mut QueueState) -> T) -> T {
         self.locked(work).unwrap_or_default()
     }
@@ -335,7 +335,7 @@ impl QueueState {
         !self.is_reading && !self.wants_check && !self.is_checking
     }
 
-    /// When the batches are dropped, unless a fetch comes.
+    /// Returns the time at which the cached batches expire, unless another fetch arrives.
     pub(super) fn batches_end(&self) -> Option<Duration> {
         let has_batches = self.machine.as_ref().is_some_and(SharePartition::has_batches);
         (has_batches && !self.is_reading).then(|| self.last_fetch + BATCHES_KEPT)

@@ -1,8 +1,8 @@
 //! A fetch's visit to one share partition: gets the batches that the machine needs, and acquires records.
 //!
 //! The log is read outside of the share partition's lock, by one fetch at a time. What that fetch does not acquire is
-//! kept for the next, as long as its user has memory for it. A visit does not wait for the object store: it leaves with
-//! what there is, and the records are offered again when they have been downloaded.
+//! cached for the next fetch, if the user's memory budget allows. A visit does not wait for the object store: it
+//! returns the records that are available, and the rest are offered again once they are downloaded.
 
 use std::sync::Arc;
 
@@ -242,7 +242,7 @@ impl Queue {
         move |bytes| budget.keep_bytes(party.clone(), bytes)
     }
 
-    /// Runs `work` here if it needs no working memory, and otherwise when it is `owner`'s turn.
+    /// Runs `work` inline if it needs no working memory (`bytes` is 0). Otherwise queues it for a compute thread.
     async fn run<T: Send + 'static>(
         &self,
         owner: &Owner,

@@ -3,8 +3,8 @@
 //! A member has one session. It ends with the final epoch or with the connection that opened it, and the member's
 //! records are then released. A session that the member replaces releases nothing.
 //!
-//! One principal may use all sessions while nobody else needs any. Once they are used up, a principal that has fewer
-//! takes them from the one that has the most. The same holds for the partitions in all sessions.
+//! One principal may use all session slots while nobody else needs any. At the limit, a principal with fewer sessions
+//! evicts a session of the principal with the most. The limit on the total number of partitions works the same way.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -28,7 +28,7 @@ const CONNECTION_SESSIONS_MAX: usize = 64;
 /// The most partitions in all sessions together.
 const PARTITIONS_MAX: usize = 1_000_000;
 /// The maximum number of partitions in a session that were unknown or not authorized when they were added. They are
-/// kept, because a client may learn of a new topic before this broker does, and names each partition only once.
+/// kept, because a client may learn of a new topic before this broker does, and adds each partition only once.
 const UNKNOWN_MAX: usize = 1000;
 
 /// What becomes of a member's records when its session no longer has their partition.
@@ -51,7 +51,7 @@ pub struct Sessions {
 #[derive(Default)]
 struct Registry {
     by_member: SortedMap<(Name, Name), Arc<Session>>,
-    /// By the number of the connection, and then the session's own.
+    /// Keyed by connection number and session number.
     by_connection: SortedMap<(u64, u64), Arc<Session>>,
     opened: u64,
 }
@@ -88,9 +88,9 @@ impl Registry {
         self.by_connection.range((connection, 0)..=(connection, u64::MAX)).map(|(_, session)| session)
     }
 
-    /// Returns the session to evict in favour of the principal `needy`. It belongs to the principal with the highest
-    /// total `weight`, and is its heaviest, and then its newest. `None` unless that total exceeds `needy`'s by more
-    /// than one.
+    /// Returns the session to evict in favour of the principal `needy`: the heaviest session of the principal with the
+    /// highest total `weight`. Among equals, the newest is chosen. Returns `None` unless that total exceeds the total
+    /// of `needy` by more than one.
     fn victim(&self, needy: &str, weight: impl Fn(&Session) -> usize) -> Option<Arc<Session>> {
         let mut totals: SortedMap<&str, usize> = SortedMap::new();
         for session in self.by_member.values() {
@@ -226,7 +226,7 @@ impl Sessions {
         Ok(added)
     }
 
-    /// Closes a session of a principal that has more partitions than that of `needy`. Returns whether there is one.
+    /// Closes a session of a principal that has more partitions than `needy`'s principal. Returns whether it found one.
     fn make_room(&self, needy: &Session) -> bool {
         let victim =
             self.registry.lock().victim(&needy.principal, |session| session.size.load(Ordering::Relaxed));

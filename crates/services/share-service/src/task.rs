@@ -3,7 +3,7 @@
 //! It follows the log, finishes writes, checks the stored state, writes dead letters, and has the one timer. Each of
 //! these is a loop of its own, and the first that ends closes the share partition.
 //!
-//! While the group is suspended for its panics, or the service is paused, nothing is loaded and fetches come back empty.
+//! While the group is suspended after panics, or the service is paused, nothing is loaded and fetches are empty.
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
@@ -23,7 +23,7 @@ use super::queue::{Closure, Queue};
 use super::{Shares, rules};
 
 const KIND: Kind = Kind::per_topic("share-partition");
-/// All share partitions of a group, which are suspended together.
+/// The supervisor's key for suspending all share partitions of a group together.
 pub(super) const QUEUE: Kind = Kind { name: "share-group", subject: "group" };
 /// How long a share partition without sessions is kept, so that its metrics show the growing backlog.
 const UNUSED_KEPT: Duration = Duration::from_mins(15);

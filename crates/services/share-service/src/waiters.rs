@@ -13,9 +13,9 @@ use chronik_types::{SortedMap, SortedSet};
 use super::PartitionId;
 use super::inbox::Inbox;
 
-/// How long the others wait for a session that was woken.
+/// How long a woken session has to fetch before the records are offered to the next session.
 const TURN: Duration = Duration::from_millis(50);
-/// The pause between visits that read keys, which lets the thread do other work.
+/// The pause after a fetch that only scanned record keys and acquired nothing. It lets the thread do other work.
 const BRIEF_PAUSE: Duration = Duration::from_millis(1);
 
 struct Subscriber {
@@ -60,7 +60,7 @@ impl Waiters {
         self.sessions.is_empty()
     }
 
-    /// Puts a session in line. Its fetches pass over the partition until it is offered records.
+    /// Puts a session in line. Its fetches skip this partition until the session is offered records.
     pub(super) fn wait(&mut self, session: u64) {
         if let Some(subscriber) = self.sessions.get(&session) {
             subscriber.inbox.remove(self.partition);
@@ -110,7 +110,7 @@ impl Waiters {
         if self.line.is_empty() { None } else { self.paused_until }
     }
 
-    /// Removes all sessions and makes the partition ready for them, so that they learn why.
+    /// Removes all sessions and marks the partition ready for each, so that their next fetch finds it closed.
     pub(super) fn dismiss(&mut self) {
         let all = std::mem::replace(self, Waiters::new(self.partition));
         for subscriber in all.sessions.values() {

@@ -1,9 +1,9 @@
 //! Writes a share partition's state to the share coordinator, one write at a time.
 //!
 //! A request that finds no write in flight submits one and finishes it itself: its connection syncs the coordinator's
-//! log, and no other task is woken. What is decided meanwhile goes into the next write, which the share partition's task
-//! makes. The task also takes over a write that fails, or that its request does not finish soon, so that a client that
-//! stalls or leaves holds up no other.
+//! log, and no other task is woken. Changes made meanwhile go into the next write, which the share partition's task
+//! submits. The task also takes over a write that fails, or that its request does not finish soon, so that a stalled or
+//! disconnected client delays no other client.
 
 use std::future::{poll_fn, ready};
 use std::pin::Pin;

@@ -1,6 +1,6 @@
 //! Client telemetry (KIP-714): which metrics a client is asked for, when it may push them, and how they are exported.
 //!
-//! Pure: the broker supplies the time and the bytes, and does the sending. Any client may push, whatever its ACLs, so
+//! No I/O: the broker supplies the time and the bytes, and does the sending. Any client may push, whatever its ACLs, so
 //! everything here has a limit.
 
 mod instances;

@@ -140,8 +140,8 @@ impl<'a> Payload<'a> {
         Ok(())
     }
 
-    /// Encodes an `ExportMetricsServiceRequest` whose resource also names the client and the broker. Such requests can
-    /// be concatenated.
+    /// Encodes an `ExportMetricsServiceRequest`, adding resource attributes that identify the client and the broker.
+    /// Several encoded requests can be concatenated into one.
     pub fn encode(&self, origin: &Origin, cluster_id: &str, node: NodeId) -> Vec<u8> {
         let labels = origin.labels();
         let instance = uuid_to_text(origin.instance_id);

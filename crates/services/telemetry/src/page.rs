@@ -1,9 +1,8 @@
 //! The clients' part of the metrics page: the last value of every gauge, and the sum of the deltas of every counter.
 //!
 //! Every name begins with `kafka_client_`, so a client cannot forge a metric of the node. Whatever clients push, the
-//! text is valid OpenMetrics: a scraper refuses the whole page for one bad line. When the page is full, the series that
-//! it has are kept and new ones are left out. The exception is a principal that has fewer series than another: its
-//! series replace some of the other's.
+//! text is valid OpenMetrics: a scraper refuses the whole page for one bad line. When the page is full, new series are
+//! dropped. For fairness, a principal with few series can instead evict clients of the principal with the most.
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -263,8 +262,8 @@ fn identifier(text: &str) -> String {
     text.chars().map(|letter| if letter.is_ascii_alphanumeric() { letter } else { '_' }).collect()
 }
 
-/// Returns the attributes as sorted labels, except those that the broker sets itself. `None` if a key is no valid label
-/// name, or if they are too long.
+/// Returns the attributes as sorted labels, except those that the broker sets itself. Returns `None` if a key does not
+/// start with a letter, or if the labels exceed `LABEL_BYTES_MAX`.
 fn labels(attributes: &[Attribute<'_>], own: &[(&str, String)]) -> Option<String> {
     let mut labels = SortedMap::new();
     for (key, value) in attributes {

@@ -1,5 +1,6 @@
 //! Follows all partitions of `__remote_log_metadata`, and writes to them (`TopicBasedRemoteLogMetadataManager`).
 //!
+//! Each partition is replayed into a *catalog*, the in-memory list of the remote segments that it describes.
 //! The topic is created with the cluster's first tiered topic. A write is done when it has been read back, so a writer
 //! always sees its own records, in the order in which every other broker sees them. A partition with many records has a
 //! snapshot in the first log directory, so that a start replays only what follows it.
@@ -121,7 +122,7 @@ async fn watch(tiering: &Arc<Tiering>, topic: TopicId, count: usize, began: Dura
 impl Tiering {
     /// Appends records of one partition in one batch, and waits until the catalog has them.
     ///
-    /// Errors: `Catalog`. The records may take effect even so.
+    /// Fails with `Failure::Catalog`. The records may still take effect after a failure.
     pub(super) async fn write(&self, records: &[Record]) -> Result<(), Failure> {
         let Some(first) = records.first() else { return Ok(()) };
         assert!(records.len() <= RECORDS_MAX, "callers divide their records");
@@ -183,8 +184,8 @@ impl Tiering {
         let indexes = (0..self.catalogs.lock().progress.len()).map(|at| PartitionIndex(at as i32));
         let next = |at| Some((at, self.remote.followed(at, |followed| followed.next)?));
         let from: SortedMap<_, _> = indexes.filter_map(next).collect();
-        // Make every partition check its segments again. A catalog that is read anew may lack some, and no record
-        // announces that.
+        // Make every partition check its remote segments again. A catalog that is reloaded may have lost segments
+        // without any deletion record.
         for partition in self.replicas.partitions.all() {
             self.remote.touch(partition.topic_id, partition.name.partition);
         }

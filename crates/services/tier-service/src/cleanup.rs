@@ -1,7 +1,7 @@
 //! Deletes objects: those of segments whose deletion has begun, and all of a topic that is gone or no longer tiered.
 //!
 //! One broker per partition of `__remote_log_metadata` does this for all the segments recorded there, even if their own
-//! partitions have no leader or replica left. It never lists the bucket, and deletes only what the catalog names.
+//! partitions have no leader or replica left. It never lists the bucket, and deletes only segments in the catalog.
 //! Deletion is idempotent, so two brokers may overlap.
 
 use std::convert::Infallible;
@@ -152,7 +152,7 @@ impl Cleanup {
             stream::iter(deletions).buffer_unordered(tiering.setting(|tier| tier.deletions_max) as usize);
         let mut deleted = SortedMap::<PartitionId, Vec<_>>::new();
         let mut failures = 0;
-        // Go on after a failure, so that one undeletable object does not block the others. Stop after several, since
+        // Continue after a failure, so that one undeletable object does not block the others. Stop after several, since
         // the store may be down.
         while failures < FAILURES_MAX
             && let Some((segment, outcome)) = deletions.next().await
@@ -199,8 +199,8 @@ impl Cleanup {
             unwanted.extend(standing.filter(|segments| !segments.is_empty()));
         }
         for segments in unwanted {
-            // Get the controller's current image. The segments may be newer than this broker's, if their topic was just
-            // created or tiered again.
+            // Check again with the controller's current image. This broker's image may not yet show that the topic was
+            // just created, or that tiering was just enabled again.
             let image = tiering.cluster.current_image().await;
             let image = image.map_err(|code| Failure::Other(format!("the controller answers {code}")))?;
             let id = segments[0].partition.topic_id;
@@ -294,7 +294,7 @@ impl Tiering {
             || !self.cluster.topic_config(image, &topic.name).remote_delete_on_disable
     }
 
-    /// Whether a segment that the catalog has was ever finished.
+    /// Returns whether a segment's upload was ever finished, or `None` if the catalog does not have the segment.
     fn was_finished(&self, segment: &RemoteSegment) -> Option<bool> {
         let PartitionId { topic_id, index, .. } = segment.partition;
         self.remote

@@ -88,7 +88,7 @@ impl Job {
         {
             return Ok(());
         }
-        // This also makes a start durable that DeleteRecords or a former leader has set.
+        // This also persists a log start offset that DeleteRecords or a former leader has set.
         let partition = Arc::clone(&self.partition);
         let raise = move || partition.raise_start(epoch, &starts);
         let raised = self.tiering.cluster.run_maintenance(raise).await;

@@ -1,4 +1,4 @@
-//! One job of a tiered replica: a bounded amount of the work that it has to do.
+//! One job of a tiered replica: a bounded amount of its expiry, upload and rewrite work.
 //!
 //! A leader plans only when its catalog has everything that was committed before it began to lead, and its job is
 //! dropped when it stops leading. Nothing depends on that for safety: a deposed leader's records are valid too, since
@@ -30,7 +30,7 @@ pub(super) struct Job {
     /// The leader epoch, if the replica leads.
     pub(super) leads: Option<LeaderEpoch>,
     pub(super) memory: Box<Memory>,
-    /// Whether the job may merge, compact or recall.
+    /// Whether the job may merge or compact remote segments, or recall them (download them back into the local log).
     pub(super) may_rewrite: bool,
     pub(super) wish: Wish,
 }
@@ -40,8 +40,8 @@ pub(super) struct Memory {
     /// The elapsed time at which the role was noticed.
     since: Duration,
     pub(super) metrics: Arc<TopicMetrics>,
-    /// The base offset of the active segment, if it has records, and when it was first seen with them. `None` before
-    /// the first look.
+    /// The base offset of the active segment, if it has records, and when a job first saw records in it. `None` until a
+    /// job has checked.
     pub(super) active: Option<(Option<Offset>, Millis)>,
     /// The uploads that were begun and not finished, each with the elapsed time at which it was noticed.
     pub(super) unfinished: SortedMap<SegmentId, Duration>,

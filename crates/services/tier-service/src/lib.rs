@@ -4,11 +4,11 @@
 //! - [`catalogs`] reads and writes that topic. The remote segments that it lists are the *catalog*.
 //! - [`schedule`] gives each tiered replica a [`job`] when it has something to do: a leader uploads, expires and
 //!   rewrites.
-//! - [`store`] decides whether the store is the cluster's, and whether it takes writes.
+//! - [`store`] checks that the object store belongs to this cluster, and that it accepts writes.
 //! - [`cleanup`] deletes objects, also those of topics that are gone.
 //! - [`save`] keeps in the bucket what a restore needs besides the segments.
-//! - [`recovery`] compares the logs and the catalog with the bucket, after a recovery of the quorum. [`review`] says
-//!   what that leaves unserved.
+//! - [`recovery`] compares the logs and the catalog with the bucket, after a recovery of the quorum. [`review`] reports
+//!   the records that are not served afterwards.
 //! - [`switch_off`] checks that a topic loses no records when its tiering is switched off.
 //!
 //! A broker without an object store has none of this.
@@ -185,7 +185,7 @@ impl Tiering {
     }
 
     /// Whether this cluster may write to the bucket. It may not while a recovery of its quorum is unconfirmed, since
-    /// that may be a rehearsal beside the real cluster.
+    /// the recovery may be a rehearsal, with the real cluster still using the bucket.
     fn owns_bucket(&self) -> bool {
         !self.cluster.image().state.is_recovering()
     }
@@ -195,12 +195,12 @@ impl Tiering {
         read(&self.cluster.config.load().tier)
     }
 
-    /// The time between two looks at what has changed.
+    /// The interval at which the background tasks poll for changes.
     fn tick(&self) -> Duration {
         TICK_MAX.min(Duration::from_millis(self.setting(|tier| tier.task_interval_ms)))
     }
 
-    /// `chronik.tier.settle.ms`.
+    /// Returns `chronik.tier.settle.ms`, the time allowed for writes in flight to reach the object store.
     fn settle(&self) -> Duration {
         Duration::from_millis(self.setting(|tier| tier.settle_ms))
     }
@@ -214,7 +214,7 @@ impl Tiering {
         backoff.after(failures.saturating_sub(1))
     }
 
-    /// Logs that `what` has failed, in a few lines a minute for the whole node.
+    /// Logs that `what` has failed. Warnings are limited to a few a minute per node, and the rest are debug lines.
     fn warn(&self, what: std::fmt::Arguments<'_>, failure: &Failure) {
         if matches!(failure, Failure::Stale) {
             return;

@@ -49,7 +49,7 @@ impl Tiering {
         if partitions.is_empty() {
             return Ok(());
         }
-        // An empty mount point would make every segment seem gone.
+        // Check the store's id first: with an empty mount point, every segment would seem to be gone.
         self.confirm_store().await?;
         let (saved, shared) = self.load_saved().await?;
         let mut outcome = Ok(());
@@ -171,7 +171,7 @@ impl Tiering {
         agreed.ok_or(Failure::Stale)
     }
 
-    /// Enters the segments that the catalog lacks, and takes out those whose objects are gone. No object is deleted.
+    /// Adds the bucket's unknown segments to the catalog, and removes those whose objects are gone. Deletes no object.
     async fn update_catalog(
         &self,
         survey: &mut Survey<'_>,
@@ -179,7 +179,7 @@ impl Tiering {
         start: Offset,
     ) -> Result<(), Failure> {
         self.catch_up(id, self.env().elapsed()).await?;
-        // An upload that the catalog has only begun is entered again, which finishes it.
+        // Treat an upload that the catalog lists as only started as unknown, so that it is added again as finished.
         let settled = |all: &Segments| {
             let deleting = all.unfinished().filter(|one| one.state == SegmentState::DeleteStarted);
             all.finished().chain(deleting).map(|one| (**one).clone()).collect()
@@ -188,7 +188,7 @@ impl Tiering {
         let InBucket { unknown, gone: unlisted } = survey.compare(id, &known, start).await?;
         let mut removals = Vec::new();
         for segment in known.iter().filter(|one| one.state == SegmentState::CopyFinished && one.end > start) {
-            // A plugin of Kafka's may have put a segment under another prefix.
+            // Look an unlisted segment up directly, since a Kafka storage plugin may have put it under another prefix.
             if unlisted.contains(&segment.id) && !self.remote.bucket.has_segment(segment).await? {
                 removals.push(segment.clone());
             }

@@ -36,7 +36,8 @@ impl Job {
 }
 
 impl Tiering {
-    /// Describes the offsets of a log that end with the segment `last`, for a replica that continues behind them.
+    /// Returns the leader epochs and producer state that a replica needs to start its log after the remote `offsets`.
+    /// `last` is the segment in which those offsets end.
     pub(super) async fn remote_part(
         &self,
         offsets: Range<Offset>,

@@ -1,6 +1,6 @@
 //! Tiered storage's part in the review of a recovery (docs/design/deleting.md#asking-the-deleters).
 //!
-//! Only segments that the catalog names are ever deleted, so the code that deletes them can say which it would delete.
+//! Only segments in the catalog are ever deleted, so a dry run of the deleting code finds all pending deletions.
 //! The other segments are found by listing the bucket, and are all reported, whatever the reason that the catalog lacks
 //! them.
 
@@ -111,7 +111,7 @@ fn span<'a>(reason: Reason, mut segments: impl Iterator<Item = &'a Arc<RemoteSeg
     Some(deletion(reason, &RemoteSegment { end, ..(**first).clone() }))
 }
 
-/// Returns why the metadata has no use for a partition's remote segments, if it has none.
+/// Returns why a partition's remote segments are unused according to the metadata, or `None` if they are in use.
 fn why_untiered(state: &ClusterState, id: &PartitionId) -> Option<Reason> {
     let Some(topic) = state.topic(id.topic_id).filter(|topic| topic.partition(id.index).is_some()) else {
         return (!state.is_kept(id.topic_id)).then_some(Reason::UnknownTopic);

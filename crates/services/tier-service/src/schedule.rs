@@ -2,7 +2,7 @@
 //! partitions that are led here.
 //!
 //! A replica needs a job when its role, its settings, its closed segments or its remote segments have changed; appends
-//! alone give it one every `remote.log.manager.task.interval.ms`. Rewrites are the long jobs. Jobs go on while the
+//! alone give it one every `remote.log.manager.task.interval.ms`. Rewrites are the long jobs. Jobs still run while the
 //! store is down, since retention does not need it.
 
 use std::convert::Infallible;
@@ -94,8 +94,8 @@ pub(super) async fn run(tiering: Arc<Tiering>, _: Context) -> Result<Infallible,
 }
 
 impl Tiering {
-    /// Returns what was last measured of a partition that is led here, and why a replica's jobs fail, if at least
-    /// `failures_min` in a row have.
+    /// Returns a partition's last measured gauge values. Also returns the error of its last job, if at least
+    /// `failures_min` jobs in a row have failed.
     pub(super) fn last_seen(&self, key: Key, failures_min: u32) -> (Amounts, Option<String>) {
         let mut jobs = self.jobs.lock();
         (jobs.notes(key).map(|notes| notes.amounts).unwrap_or_default(), jobs.failure(key, failures_min))

@@ -154,7 +154,7 @@ impl Tiering {
     }
 }
 
-/// Returns how many offsets of a log's `remote_part` no segment has.
+/// Returns the number of offsets in a log's `remote_part` that no segment in the catalog covers.
 fn unlisted(segments: &Segments, remote_part: &Lineage) -> i64 {
     let listed = segments.spans(remote_part, remote_part.start).map(|span| span.end.0 - span.start.0);
     (remote_part.end.0 - remote_part.start.0 - listed.sum::<i64>()).max(0)

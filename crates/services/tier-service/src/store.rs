@@ -39,7 +39,7 @@ pub(super) struct Health {
     waiting: SortedSet<Key>,
 }
 
-/// Examines the store until it is usable, and again after each failure, or if the catalog names another identity.
+/// Examines the store until it is usable, and again after each failure or when the catalog's store id changes.
 pub(super) async fn run(tiering: Arc<Tiering>, context: Context) -> Result<Infallible, Problem> {
     let proposal = StoreId(Uuid::from_u128(tiering.env().random()));
     let mut failures = 0;
@@ -175,7 +175,8 @@ impl Tiering {
         Ok(self.remote.bucket.put_probe(topic, self.cluster.node_id()).await?)
     }
 
-    /// Proposes this broker's store as the cluster's, given evidence that it is. Returns the identity that has won.
+    /// Checks that this broker's store is the cluster's, and proposes an id for it. Returns the id that the catalog
+    /// then has, which may be another broker's proposal.
     async fn name_store(&self, proposal: StoreId) -> Result<StoreId, Failure> {
         let bucket = &self.remote.bucket;
         let sample = self.remote.sample(SAMPLE_MAX).ok_or(Failure::Stale)?;
@@ -209,7 +210,7 @@ impl Tiering {
         Ok(named)
     }
 
-    /// Checks that most of the running brokers that have a store have this one.
+    /// Checks that a majority of the running brokers with tiered storage have written a probe to this store.
     async fn check_is_shared(&self) -> Result<(), Failure> {
         self.probe().await?;
         let topic = self.metadata_topic().ok_or(Failure::Stale)?;

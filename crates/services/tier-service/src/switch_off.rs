@@ -79,7 +79,7 @@ async fn survey(replicas: &Replicas, name: &Name) -> Result<(), CommandError> {
     })
 }
 
-/// Returns the replicas of the partitions in which one may have skipped records.
+/// Returns the replicas to ask, by broker. Partitions with a single replica or without remote segments are skipped.
 fn replicas_to_ask(replicas: &Replicas, image: &MetadataImage, topic: &Topic) -> Result<ByBroker, String> {
     let mut asked = ByBroker::new();
     for (&index, partition) in topic.partitions.iter().filter(|(_, partition)| partition.replicas.len() > 1) {

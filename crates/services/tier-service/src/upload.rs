@@ -129,7 +129,7 @@ impl Job {
         size_bytes: u32,
         max_timestamp: Millis,
     ) -> RemoteSegment {
-        // As in Kafka, an id never begins with a hyphen, which commands would take for an option.
+        // Clear the top bit so that, as in Kafka, the id never begins with a hyphen, which looks like a command option.
         let random = self.tiering.env().random() & (u128::MAX >> 1);
         RemoteSegment {
             partition: self.id.clone(),
@@ -272,8 +272,8 @@ impl Drop for Attempt<'_> {
 }
 
 impl Tiering {
-    /// Completes when an upload must stop writing, because it has been abandoned, or because the catalog is too stale
-    /// to tell. Objects that it wrote after the cleanup had deleted them would stay for ever.
+    /// Completes when an upload must stop writing: it has been abandoned, or the catalog is too stale to rule that out.
+    /// Otherwise the upload could write objects after the cleanup has deleted the segment, and they would leak.
     async fn given_up(&self, segment: &RemoteSegment) -> Failure {
         let topic_id = segment.partition.topic_id;
         let index = segment.partition.index;

@@ -219,7 +219,7 @@ pub trait Disk: Send + Sync + Debug {
     /// Returns the stamp of a file or directory.
     ///
     /// # Errors
-    /// `NotFound`; `Unsupported` if it might miss a change.
+    /// `NotFound`; `Unsupported` if the file system's timestamps are too coarse to reveal every change.
     fn stamp(&self, path: &Path) -> io::Result<Stamp>;
 
     /// Whether a file's content can be reached by another path too, because of a hard or symbolic link.

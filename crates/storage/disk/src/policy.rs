@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::SHORT_STEP_LOGS;
 
-/// A sync of more bytes than this runs on another thread, so that the connection can go on reading.
+/// A sync of more bytes than this runs on another thread, so that the connection can keep reading requests.
 const INLINE_BYTES_MAX: u64 = 64 << 10;
 /// A sync of fewer bytes than this uses the journal even if the device is short of bandwidth, because syncing the log's
 /// own file would write about as many extra bytes.
@@ -100,8 +100,8 @@ impl Policy {
             inline_below_bytes: if journal.unwrap_or(load).has_latency { 0 } else { INLINE_BYTES_MAX + 1 },
             bypass_journal_from_bytes: (load.lacks_bytes && journal.is_none())
                 .then_some(WRITE_ONCE_BYTES_MIN),
-            // A running sync could write early bytes apart from the rest of their round, which wastes a network
-            // volume's operations.
+            // Do not write early on a network volume: a running sync could flush those bytes separately from the rest
+            // of their round, which costs extra operations.
             write_early_from_bytes: (!load.has_latency).then_some(WRITE_EARLY_BYTES_MIN),
             gather_max: if load.is_saturated { GATHER_MAX } else { Duration::ZERO },
             slice_above_bytes: (load.best_rate.max(RATE_MIN) * long_sync.as_secs_f64()) as u64,

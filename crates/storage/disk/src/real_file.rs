@@ -28,8 +28,8 @@ const BACKGROUND_DIRTY_MAX: u64 = 256 << 10;
 pub(super) struct RealFile {
     file: fs::File,
     device: OnceLock<Arc<Device>>,
-    /// The range that this descriptor has written and not synced. `None` until its first write, and then unknown,
-    /// because an earlier descriptor may have left dirty bytes.
+    /// The range that this descriptor has written and not synced. `None` before its first write, which means unknown:
+    /// an earlier descriptor may have left dirty bytes.
     dirty: Mutex<Option<Dirty>>,
     /// The error of a failed write-back. It is kept because the kernel does not report it again to the next sync. The
     /// lock is held while a slice is written.

@@ -250,7 +250,7 @@ impl LogBounds {
         self.disk.sync_dir(dir).context("sync", dir)
     }
 
-    /// Makes all recorded bounds durable. Does no I/O if they are.
+    /// Makes all recorded bounds durable. Does no I/O if they are already durable.
     ///
     /// # Errors
     /// The file cannot be synced.

@@ -1,7 +1,7 @@
 //! The directory that holds the logs of one disk (an entry of `log.dirs`): its lock, its checkpoints, its logs.
 //!
-//! All files but the bounds, the summaries and the journal are Kafka's own. A checkpoint is replaced as a whole and durably, or not at
-//! all.
+//! All files have Kafka's formats, except the bounds, the summaries and the journal, which Kafka does not have. A
+//! checkpoint file is replaced atomically and durably.
 
 use std::io;
 use std::ops::RangeInclusive;
@@ -42,7 +42,7 @@ struct Content {
     folder: Folder,
     /// Whether the checkpoint files apply to the log.
     is_listed: bool,
-    /// The length of the first segment in bytes, if it was looked at.
+    /// The length of the first segment in bytes, if it was read to validate a summary.
     segment_len: Option<u64>,
 }
 
@@ -91,7 +91,7 @@ pub struct Found {
 pub struct FoundLog {
     /// The path of the log's directory.
     pub path: PathBuf,
-    /// Topic and partition by the directory's name.
+    /// The topic and partition, parsed from the directory's name.
     pub topic_partition: TopicPartition,
     /// Current, future or stray.
     pub kind: DirKind,
@@ -145,7 +145,7 @@ impl LogDir {
         })
     }
 
-    /// Adds a journal, unless `options` allow it no bytes. `random` is any unpredictable number.
+    /// Adds a journal, unless `options.bytes_max` is 0. `random` is any unpredictable number.
     pub fn with_journal(self, options: JournalOptions, random: u128) -> LogDir {
         let journal = (options.bytes_max > 0)
             .then(|| Journal::new(&self.files, &self.bounds, &self.path, options, random));
@@ -202,7 +202,8 @@ impl LogDir {
         &self.files
     }
 
-    /// Returns a new handle to the directory's file system, if that can be synced as a whole. Get it before writing.
+    /// Returns a new handle to the directory's file system, if that can be synced as a whole. Get the handle before
+    /// writing, so that its sync reports the errors of those writes.
     pub fn whole(&self) -> Option<Arc<dyn FileSystem>> {
         self.files.disk().whole(&self.path)
     }
@@ -212,18 +213,19 @@ impl LogDir {
         &self.bounds
     }
 
-    /// Returns the summaries of the directory's bare logs. Add to them only after [`LogDir::scan`].
+    /// Returns the summaries of the directory's [bare logs](crate::Log::is_bare). Add to them only after
+    /// [`LogDir::scan`].
     pub fn summaries(&self) -> &Summaries {
         &self.summaries
     }
 
-    /// Where a partition's log is, whether it exists or not.
+    /// Returns the path of a partition's log, whether or not the log exists.
     pub fn log_path(&self, topic_partition: &TopicPartition) -> PathBuf {
         self.path.join(topic_partition.to_string())
     }
 
     /// Replays or resumes the journal, and scans the directory. The clean shutdown marker is read and removed, so that
-    /// a later crash is detected as one.
+    /// a later crash is not mistaken for a clean shutdown.
     ///
     /// # Errors
     /// The journal cannot be replayed, or the directory or one of its files cannot be read or synced.
@@ -360,7 +362,7 @@ impl LogDir {
         Ok(Content { topic_id, folder, is_listed: names().all(|name| name != UNLISTED), segment_len })
     }
 
-    /// `meta.properties`, if there is one.
+    /// Reads `meta.properties`. Returns `None` if the file does not exist.
     ///
     /// # Errors
     /// `Corrupt` if it cannot be parsed.
@@ -411,7 +413,7 @@ impl LogDir {
         }
     }
 
-    /// Syncs the folders of these logs, as far as they exist.
+    /// Syncs the folders of these logs. Folders that do not exist are skipped.
     ///
     /// # Errors
     /// A sync fails.
@@ -511,7 +513,8 @@ impl LogDir {
         Ok(renamed)
     }
 
-    /// Returns the stray logs that are not empty, each with its topic's id if that is stored. A long name is shortened.
+    /// Returns the stray logs that are not empty, each with its topic id if one is stored. A long topic name is
+    /// truncated, as in the folder's name.
     ///
     /// # Errors
     /// A folder cannot be read.
@@ -545,7 +548,7 @@ impl LogDir {
     /// Whether the partition's log here is a copy whose move was interrupted before the original was deleted.
     ///
     /// # Errors
-    /// The marker of a copy cannot be looked up.
+    /// The check for the marker file that identifies a copy fails.
     pub fn is_copy(&self, topic_partition: &TopicPartition) -> Result<bool, LogError> {
         let marker = self.log_path(topic_partition).join(COPY_MARKER);
         self.files.disk().exists(&marker).context("stat", &marker)

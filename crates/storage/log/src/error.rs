@@ -107,7 +107,7 @@ impl SyncError {
         if is_full(&error) { SyncError::Unflushed(Arc::new(error)) } else { SyncError::failed(error) }
     }
 
-    /// Adds the operation and its file.
+    /// Converts this to a [`LogError`] for the operation `what` on `path`.
     pub(crate) fn at(self, what: &'static str, path: &Path) -> LogError {
         let path = path.to_owned();
         match self {
@@ -151,8 +151,8 @@ impl LogError {
         matches!(self, LogError::DiskFull { .. } | LogError::Exhausted { .. })
     }
 
-    /// Whether one path cannot be used, which says nothing about the disk: something else has its name, the name is too
-    /// long, or its permissions forbid the operation.
+    /// Whether the error concerns only one path and does not indicate a disk failure: something else has the path's
+    /// name, the name is too long, or its permissions forbid the operation.
     pub fn is_obstruction(&self) -> bool {
         matches!(self, LogError::Io { source, .. } if is_obstruction(source))
     }

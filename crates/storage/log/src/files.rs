@@ -228,7 +228,7 @@ impl Files {
         Ok(Arc::new(Held { file, count: Arc::clone(&self.held), has_failed: Mutex::default() }))
     }
 
-    /// The file behind a handle, opened at `path` (which must exist) if it is not open.
+    /// Returns a handle's file. If the file is closed, it is opened at `path`, which must exist.
     pub(crate) fn get(
         &self,
         handle: &Arc<Handle>,
@@ -260,7 +260,7 @@ impl Files {
         let mut clock = self.clock.lock();
         clock.handles.push(Arc::downgrade(handle));
         // Two passes suffice, because the first clears every used flag. The scan is capped, since most files may be
-        // held anyway.
+        // held elsewhere and then cannot be closed.
         let most = (2 * clock.handles.len()).min(SCAN_MAX);
         clock.close(self.idle_max, most);
     }

@@ -38,7 +38,7 @@ pub struct KeptEnd {
 }
 
 impl KeptFolder {
-    /// Names the folder in which a log of `dir` is to be kept.
+    /// Builds the name of the folder in which a log of `dir` is to be kept. Does no I/O.
     pub fn new(
         dir: &Path,
         name: &TopicPartition,
@@ -93,7 +93,7 @@ impl KeptFolder {
         dir.files().disk().list(&self.path).unwrap_or_default().iter().map(|entry| entry.len).sum()
     }
 
-    /// Recovers the log in place, closes it cleanly, and labels it as a log of `successor`. It can be repeated. Blocks.
+    /// Gives the log the topic id `successor`, recovers it in place and closes it cleanly. Safe to repeat. Blocks.
     ///
     /// # Errors
     /// The log has lost durable records, or its files cannot be read or written.

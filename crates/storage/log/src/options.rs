@@ -4,9 +4,9 @@
 /// A log's options. Names are Kafka's topic configurations; sizes in bytes, times in milliseconds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogOptions {
-    /// `segment.bytes`: a segment never grows beyond it. At most `i32::MAX`.
+    /// `segment.bytes`: the segment is rolled before an append would take it past this size. At most `i32::MAX`.
     pub segment_bytes: u32,
-    /// `segment.ms`: a segment rolls when a batch's timestamp is more than this after that of its first batch.
+    /// `segment.ms`: a segment rolls when a new batch is more than this much newer than the segment's first batch.
     pub segment_ms: i64,
     /// `segment.jitter.ms`: the maximum jitter subtracted from `segment_ms`. The jitter is derived from the log's
     /// directory and the segment's base offset.
@@ -39,7 +39,7 @@ pub struct LogOptions {
     pub max_compaction_lag_ms: i64,
     /// `delete.retention.ms`: how long tombstones and markers stay after compaction has set their delete horizon.
     pub delete_retention_ms: i64,
-    /// `flush.messages=1`: a sync follows every append, so small ones are copied for the journal.
+    /// `flush.messages=1`: every append is synced. Small appends are copied to the journal, to make that cheap.
     pub durable_first: bool,
     /// The settings for producer state.
     pub producers: ProducerOptions,

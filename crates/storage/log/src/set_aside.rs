@@ -37,7 +37,7 @@ impl SetAside {
         }
     }
 
-    /// Measures one log directory, and forgets its folders that have been cleared. Blocks.
+    /// Measures one log directory, and stops tracking the folders that an operator has cleaned up. Blocks.
     pub fn measure(&self, disk: &dyn Disk, log_dir: &Path) -> SetAsideSizes {
         let folders: Vec<PathBuf> = self.0.lock().extract_if(.., |it| it.parent() == Some(log_dir)).collect();
         let mut sizes = SetAsideSizes::default();

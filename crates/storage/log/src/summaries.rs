@@ -1,4 +1,5 @@
-//! The file `log-summaries`, which lets a start open [bare logs](crate::Log::is_bare) without reading them.
+//! The file `log-summaries`, which lets the broker open [bare logs](crate::Log::is_bare) (small logs without index
+//! files) at startup without reading them.
 //!
 //! A summary holds what a scan of the log's segment would find, and the [`Stamp`]s that the segment and its folder had.
 //! It is used only while both stamps are unchanged, so no change of a log has to invalidate one. The file is a cache:
@@ -55,7 +56,7 @@ impl Stamps {
         if is_copy { None } else { stamps }
     }
 
-    /// Whether the folder's entries are the same in both.
+    /// Whether `self` and `other` have the same folder stamp, meaning that the folder's entries have not changed.
     pub(crate) fn has_folder_of(self, other: Stamps) -> bool {
         self.folder == other.folder
     }
@@ -174,8 +175,8 @@ impl Summaries {
         self.add_within(summaries, 2);
     }
 
-    /// Like [`Summaries::add`], for a shutdown. It lets the file grow twice as far before compacting it, so that the
-    /// shutdown rarely waits for that.
+    /// Like [`Summaries::add`], for a shutdown. Compacts the file only if it has quadrupled, so that the shutdown
+    /// rarely waits for a compaction.
     pub fn add_last(&self, summaries: &[Summary]) {
         self.add_within(summaries, 4);
     }

@@ -1,10 +1,10 @@
 //! A replica's history of leader epochs, which decides which remote segments belong to its log.
 //!
-//! An offset alone does not name a record: after an unclean election, segments of two leaders hold different records
-//! at the same offsets. An offset and its leader epoch do.
+//! A record is identified by its offset together with its leader epoch. The offset alone is not enough: after an
+//! unclean election, the segments of two leaders hold different records at the same offsets.
 //!
 //! Offsets before the first entry of an epoch list have [`LeaderEpoch::NONE`]: their records are in the old message
-//! formats, or the list was lost. That agrees with every epoch.
+//! formats, or the list was lost. `NONE` is treated as matching every epoch.
 
 use std::ops::Range;
 
@@ -33,7 +33,7 @@ impl Lineage {
         self.run_at(offset).0
     }
 
-    /// Whether all of the segment that is not below the log's start is part of this log.
+    /// Whether all of the segment's records from the log start offset on belong to this log, with matching epochs.
     pub fn is_valid(&self, segment: &RemoteSegment) -> bool {
         let known_from = self.epochs.first().map_or(self.end, |(_, first)| self.start.max(*first));
         let agrees = |(epoch, run): (LeaderEpoch, Range<Offset>)| {

@@ -1,8 +1,8 @@
 //! The decisions of a partition's leader, as pure functions: when to upload a segment, where retention puts the log's
 //! start, and which remote segments to delete.
 //!
-//! Segments are deleted only for lying below the start, so every deletion follows a raised start, and never precedes
-//! it.
+//! Retention never deletes a segment directly. It first raises the log start offset, and the segments below that offset
+//! are deleted afterwards.
 
 use std::sync::Arc;
 
@@ -55,7 +55,7 @@ pub struct Expiry {
 /// Returns the earliest time at which a closed segment may be uploaded, or `None` if only further appends can allow it.
 /// `bytes_after` is the size of the log after the segment.
 pub fn upload_time(lag: Limits, max_timestamp: Millis, bytes_after: u64, now: Millis) -> Option<Millis> {
-    // A timestamp in the future must not keep the segment, and all behind it, on the disk.
+    // Upload at once if the timestamp is in the future, or this and all later segments would stay on the disk.
     if lag == Limits::default() || lag.bytes.is_some_and(|bytes| bytes_after >= bytes) || max_timestamp > now
     {
         return Some(now);
@@ -96,8 +96,8 @@ fn start_after_deletions(segments: &Segments, lineage: &Lineage, local_start: Of
     lineage.start.max(segments.removed_end().min(readable))
 }
 
-/// Returns at most `count_max` finished segments that the log will never need: those below its start, and those that
-/// an unclean election has cut off and whose epochs all precede the log's first.
+/// Returns at most `count_max` finished segments that the log will never need. Segments below the log start offset come
+/// first. If there are none, returns segments orphaned by an unclean election, once all their epochs precede the log's.
 pub fn obsolete(segments: &Segments, lineage: &Lineage, count_max: usize) -> Vec<Arc<RemoteSegment>> {
     let front = segments.finished().take_while(|segment| segment.start < lineage.start);
     let below: Vec<_> =

@@ -42,11 +42,11 @@ pub struct Followed {
 struct RemoteState {
     /// By partition of the metadata topic.
     followed: Vec<Followed>,
-    /// The topics whose finished segments may be about to be deleted, each with the elapsed time until which they may.
+    /// The topics whose finished segments may be about to be deleted, each with the elapsed time when that risk ends.
     distrusted: SortedMap<TopicId, Duration>,
     /// The id of the cluster's store, if this broker's store had that id when it was last checked.
     confirmed: Option<StoreId>,
-    /// After a recovery of the quorum: the partitions whose logs here have been compared with the bucket.
+    /// The partitions whose local logs have been compared with the bucket since the controller quorum was recovered.
     compared: SortedSet<(TopicId, PartitionIndex)>,
 }
 
@@ -79,8 +79,8 @@ impl Remote {
         self.state.read().segments(topic_id, index).map(|(segments, _)| look(segments))
     }
 
-    /// Returns up to where local retention may delete `offsets` of a log: as [`Segments::covered_within`], but
-    /// nothing while the catalog is not loaded or not trusted, or this broker's store is not known to be the cluster's.
+    /// Returns the offset up to which local retention may delete `offsets`, from [`Segments::covered_within`]. Returns
+    /// `offsets.start` if the catalog is not loaded or not trusted, or this broker's store has not been confirmed.
     pub fn covered(
         &self,
         topic_id: TopicId,
@@ -105,7 +105,7 @@ impl Remote {
         self.state.write().distrusted.insert(topic_id, until);
     }
 
-    /// Returns what [`Remote::distrust`] was last told of a topic.
+    /// Returns the time that was last passed to [`Remote::distrust`] for a topic.
     pub fn distrusted_until(&self, topic_id: TopicId) -> Option<Duration> {
         self.state.read().distrusted.get(&topic_id).copied()
     }
@@ -135,8 +135,8 @@ impl Remote {
         self.state.write().compared.insert(key);
     }
 
-    /// Returns the last segments that this cluster has uploaded to at most `count_max` partitions; `None` until all
-    /// catalogs are loaded.
+    /// Returns the last finished segment of at most `count_max` partitions, skipping other clusters' segments. Returns
+    /// `None` until all catalogs are loaded.
     pub fn sample(&self, count_max: usize) -> Option<Vec<Arc<RemoteSegment>>> {
         let state = self.state.read();
         let is_loaded =
@@ -146,15 +146,15 @@ impl Remote {
         is_loaded.then(|| last.filter(|one| !one.is_foreign()).take(count_max).cloned().collect())
     }
 
-    /// Whether any topic may have this segment in its catalog. An undeleted topic has the segments of its deleted
-    /// predecessor.
+    /// Whether any topic may have this segment in its catalog. All topics are searched, because a topic that was
+    /// deleted and then undeleted shares the deleted topic's segments.
     pub fn may_list(&self, segment: &RemoteSegment) -> bool {
         self.state.read().followed.iter().any(|one| {
             one.current_at.is_none() || one.catalog.partitions().any(|(_, all)| all.get(segment.id).is_some())
         })
     }
 
-    /// Forgets what [`Remote::distrust`] was told of a deleted topic.
+    /// Removes a deleted topic's [`Remote::distrust`] entry.
     pub fn forget_topic(&self, topic_id: TopicId) {
         self.state.write().distrusted.remove(&topic_id);
     }

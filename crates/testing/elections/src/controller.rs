@@ -166,7 +166,7 @@ impl Controller {
         decided
     }
 
-    /// Returns the brokers that Chronik's controller fences together with `lost`, if those in `silent` have failed too.
+    /// Returns the brokers that Chronik's controller fences along with `lost`, if the `silent` brokers are down too.
     pub fn fenced_with(&self, version: Version, lost: Id, silent: Set) -> Set {
         let state = &self.versions[version.0 as usize].0;
         let mut sessions = Sessions::start(state, SESSION_MS, Millis(0));

@@ -21,7 +21,7 @@ pub struct Metadata {
     pub registered: Set,
     /// The brokers that are not fenced.
     pub active: Set,
-    /// The brokers that lack the log directory to which their replica is assigned.
+    /// The brokers on which the replica's assigned log directory is missing.
     pub without_directory: Set,
 }
 

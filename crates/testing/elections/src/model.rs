@@ -66,7 +66,7 @@ pub struct ModelState {
     pub written: u8,
     /// The epoch of each record.
     pub epochs: [u8; WRITES_MAX as usize],
-    /// The brokers that are running, and those among them that are still opening their logs.
+    /// The brokers that are running. `opening` is the subset that is still opening its logs.
     pub running: Set,
     pub opening: Set,
     /// The brokers that are down after a clean stop.
@@ -198,7 +198,7 @@ impl Model {
         self.controller.metadata(state.version)
     }
 
-    /// Adds the steps that do not count as faults: those that a cluster takes by itself, and broker starts.
+    /// Adds the steps that do not count as faults: normal cluster activity, and broker starts.
     pub fn free_steps(&self, state: &ModelState, steps: &mut Vec<Step>) {
         let now = self.metadata(state);
         if let Some(leader) = now.leader.filter(|leader| state.serving().has(*leader)) {

@@ -24,8 +24,8 @@ pub enum Violation {
     FewerRecordsThanKafka,
     /// The partition stays leaderless, although Kafka would have elected a leader.
     NoLeader,
-    /// The partition stays leaderless, although enough of the replicas that failed together are back. Enough means one
-    /// that was only paused, or at least two and at least `min.insync.replicas` whose disks show no loss.
+    /// The partition stays leaderless, although enough of the replicas that failed together are back. One replica is
+    /// enough if it was only paused. Otherwise it takes `max(2, min.insync.replicas)` replicas that show no data loss.
     SurvivorsWait,
 }
 
@@ -41,7 +41,7 @@ pub struct History {
     misleading: Set,
     /// The members of the last ISR that could commit, and all brokers that have been in the ISR since.
     complete: Set,
-    /// Those members of the last ISR under a running leader that have shown no loss since.
+    /// The members of the last ISR that had a running leader, except brokers that have shown a data loss since.
     survivors: Set,
     /// Whether a possibly unclean election has happened since the ISR could last commit.
     is_after_unclean: bool,
@@ -127,8 +127,8 @@ impl History {
         } else if is_kafka {
             self.survivors = Set::EMPTY;
         } else if !matches!(step, Step::Detect(_)) || !(now.isr & scenario.kafka_brokers).is_empty() {
-            // Only the controller's roll call keeps a dead broker from being elected, and the roll call skips Kafka
-            // brokers.
+            // When the controller detects a failure, it checks which other brokers are alive, so that it elects no dead
+            // broker. That check skips Kafka brokers, and runs on no other step, so these steps can lose survivors.
             self.survivors = self.survivors & if now.can_commit() { now.isr } else { now.replicas.set() };
         }
         // Clear the fields that no property reads in this scenario, so that states which differ only there are equal.
@@ -172,8 +172,8 @@ pub fn check_election(scenario: Scenario, state: &ModelState, election: &Electio
     let opening = if is_awaited { state.opening & history.complete } else { Set::EMPTY };
     let running =
         (((state.running & after.active) | opening) & after.replicas.set()) - scenario.kafka_brokers;
-    // A Kafka broker's log and a damaged log have no rank. If there is one, a replica outside the last ISR cannot prove
-    // that it is more recent than a member.
+    // A Kafka broker's log and a damaged log have no rank. If any log is unranked, a replica outside the last ISR
+    // cannot prove that it is more recent than an ISR member.
     let unranked = (after.replicas.set() & scenario.kafka_brokers) | (state.damaged & history.complete);
     let is_ranked = unranked.is_empty() || !history.complete.has(leader);
     let running = if is_ranked { running } else { running & history.complete };

@@ -1,7 +1,7 @@
 //! Visits every state of a model that can be reached with a bounded number of faults.
 //!
-//! States are visited in order of the number of faults that they need, and breadth first for each number. So a state
-//! need not include that number, each state is visited once, and the first trace to a violation has the fewest faults.
+//! States are visited in order of their fault count, and breadth first within each count. So the count need not be
+//! part of a state, each state is visited once, and the first trace to a violation has the fewest faults.
 
 use chronik_types::SortedMap;
 use foldhash::fast::FixedState;

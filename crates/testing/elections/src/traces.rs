@@ -2,7 +2,7 @@
 //! `clients/run elections` runs them on both.
 //!
 //! The cluster settles after each action, so no result depends on a race. The traces are chosen greedily from many
-//! random walks: each next trace adds the most kinds of step that are not covered yet.
+//! random walks: each pick is the trace that adds the most kinds of step that are not covered yet.
 
 use std::hash::BuildHasher;
 
@@ -87,7 +87,7 @@ fn actions(model: &Model, state: &ModelState) -> Vec<Step> {
         steps.extend((state.copied.is_none() && now.isr.has(id)).then_some(Step::CopyDisk(id)));
     }
     for id in (replicas - state.running).iter() {
-        // An old copy only passes for intact at the first start after it was made.
+        // A broker mistakes an old copy for its intact disk only at the first start after the copy was made.
         steps.push(Step::Start(id, if state.copied == Some(id) { Disk::OldCopy } else { Disk::Intact }));
         steps.extend((state.copied != Some(id)).then_some(Step::Start(id, Disk::Empty)));
     }

@@ -25,7 +25,7 @@ pub enum Operation {
     List,
 }
 
-/// The requests so far, including those that failed, and the bytes of those that took effect.
+/// Request statistics. The request counts include failures; the byte counts cover only requests that took effect.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     pub puts: u64,

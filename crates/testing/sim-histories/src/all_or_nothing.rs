@@ -17,7 +17,7 @@ pub struct Id {
     pub number: u64,
 }
 
-/// A record: its transaction, and its number there.
+/// A record: its transaction, and its number within the transaction.
 pub type Record = (Id, u64);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,7 +34,7 @@ enum Outcome {
 pub struct Ledger {
     /// Each transaction's record count and outcome.
     known: SortedMap<Id, (u64, Outcome)>,
-    /// Partition and offset of the batches of transactions whose commit was not requested.
+    /// The partition and offset of each batch, for the transactions whose commit has not been requested yet.
     batches: SortedMap<Id, Vec<(i32, i64)>>,
     /// The next offset of each partition's reader.
     readers: SortedMap<i32, i64>,

@@ -1,7 +1,7 @@
 //! Offset commits are durable: an acknowledged offset is never lost and never goes back. A member of
 //! an older generation, or an earlier incarnation of a static member, cannot commit once its successor is known.
 //!
-//! The workload's members only commit offsets above those known to be committed, and leave the group when a commit's
+//! The workload's members only commit offsets above the last known commit, and leave the group when a commit's
 //! outcome is unknown. So the committed offset only increases, for every reader.
 //!
 //! A member's offset fetch must reflect all commits of earlier generations and of its own earlier incarnations. As in

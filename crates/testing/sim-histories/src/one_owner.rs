@@ -3,7 +3,7 @@
 //!
 //! An assignment counts from when the member gets the response. A static member is one owner across its incarnations.
 //! The second rule is only checked within one coordinator: a deposed coordinator may still answer heartbeats from
-//! memory, as in Kafka, and that does not bind its successor.
+//! memory, as in Kafka, and the new coordinator need not honour those responses.
 
 use std::time::Duration;
 

@@ -8,27 +8,27 @@
 //! | `load KIND TOPIC [GROUP]` | starts a client (see `load`) |
 //! | `load KIND SCHEDULE for TARGET` | starts a producer of records that are due later |
 //! | `unique-keys` | from now on, producers overwrite few of their records |
-//! | `expire TOPIC` | it has the shortest retention for a second |
-//! | `pause GROUP` | its clients leave, until the next check |
-//! | `node N stop`, `kill`, `start` | |
-//! | `node N restart [KEY=VALUE]` | the line is added to its file, until the next check |
-//! | `node N replace`, `replace-disk` | all its log directories, or the second, are lost |
-//! | `fault NAME N` | one of the site's faults, at node N |
-//! | `wait MILLISECONDS` | |
+//! | `expire TOPIC` | sets the topic's `retention.ms` to 1 for about a second |
+//! | `pause GROUP` | the group's clients leave, until the next check |
+//! | `node N stop`, `kill`, `start` | stops the node cleanly, kills it, or starts it |
+//! | `node N restart [KEY=VALUE]` | restarts the node; the setting stays in its config file until the next check |
+//! | `node N replace`, `replace-disk` | wipes all of the node's log directories, or all but the first |
+//! | `fault NAME N` | injects a fault at node N |
+//! | `wait MILLISECONDS` | sleeps |
 //! | `verify-table TOPIC` | `chronik table verify` must find no difference |
 //! | `check` | ends a round |
 //! | `disaster` | the cluster is lost, and restored from its bucket |
-//! | `undelete TOPIC` | it is deleted and undeleted, between two checks |
-//! | `wrong-clock N DAYS` | its clock is so far ahead, or behind, for some seconds between two checks |
-//! | `backup` | a snapshot of all disks, at one instant |
-//! | `restore` | all disks go back to it, and the quorum is recovered and confirmed, between two checks |
-//! | `recover [without N]` | the same with only its metadata; node N has lost its disks |
+//! | `undelete TOPIC` | deletes and undeletes the topic, between two checks |
+//! | `wrong-clock N DAYS` | shifts node N's clock by DAYS for a few seconds, between two checks |
+//! | `backup` | takes a snapshot of all disks, at one instant |
+//! | `restore` | resets all disks to the backup, then recovers and confirms the quorum, between two checks |
+//! | `recover [without N]` | like `restore`, but uses only the backup's metadata; node N loses its disks |
 //! | `site NAME ROLES...` | builds another cluster, a standby; the first cluster is `east` |
 //! | `at NAME STEP` | a step at a standby |
 //! | `mirror NAME [latest=TOPIC] [blind] [failback]` | the standby mirrors everything; `blind` hides the settings |
-//! | `cut-over NAME`, `fail-over NAME MILLISECONDS` | the applications move there, between two checks |
+//! | `cut-over NAME`, `fail-over NAME MILLISECONDS` | moves the applications to the standby, between two checks |
 //!
-//! `as alice` or `as app` before a command, a request or a client names its user.
+//! Prefix a command, a request or a client with `as alice` or `as app` to run it as that user.
 
 use std::time::Duration;
 
@@ -546,7 +546,7 @@ impl Operator {
         self.at_node(node, "start", &[]).map(|_| dependent.is_some())
     }
 
-    /// Fails if a node has ended for a reason that the documentation does not name.
+    /// Panics if a node has exited for an undocumented reason.
     pub(crate) fn check_ends(&mut self) -> Result<()> {
         for (node, reason) in self.site.take_ends() {
             let is_documented =

@@ -1,5 +1,6 @@
 //! Coverage statistics of the runs. The goals are that each dynamic key is changed at each of its levels, each API is
-//! called, and each pair of features is active on one topic in one round.
+//! called, and each pair of features is active on one topic in one round. The statistics also count *excuses*, the
+//! operator actions and faults that exempt a record from a check, since too many of them would weaken the checks.
 
 use std::fmt;
 
@@ -79,7 +80,7 @@ pub struct Balanced {
 /// The statistics of one or more runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Coverage {
-    /// The steps that were carried out, and those of them that the cluster refused.
+    /// The steps that were executed. `refused` counts the steps that the cluster refused.
     pub(crate) steps: u64,
     pub(crate) refused: u64,
     pub(crate) checks: u64,
@@ -103,7 +104,7 @@ pub struct Coverage {
     pub(crate) must_stay: u64,
     /// The records whose topic, table and groups had no excuse at all, not even for other records.
     pub(crate) far_from_excuses: u64,
-    /// The records of copies that were compared with their sources.
+    /// The mirrored records that were compared with their source records.
     pub(crate) copied: u64,
     pub(crate) cutovers: u64,
     pub(crate) failovers: u64,
@@ -117,7 +118,7 @@ pub struct Coverage {
     pub(crate) keys: SortedSet<(&'static str, &'static str)>,
     pub(crate) apis: SortedSet<i16>,
     pub(crate) pairs: SortedSet<(Feature, Feature)>,
-    /// How many records each kind of client with a real library has had acknowledged, or has read.
+    /// The number of records produced or consumed by clients that use a real client library, by kind of client.
     pub(crate) by_libraries: SortedMap<String, u64>,
 }
 
@@ -167,7 +168,7 @@ impl Coverage {
         100 * strict / self.verdicts.values().sum::<u64>().max(1)
     }
 
-    /// Describes each thing that never occurred, and is not excused.
+    /// Describes each coverage goal that the runs have missed.
     pub fn missing(&self) -> Vec<String> {
         let keys = keys::all().into_iter().map(|(level, key)| (level, key.name));
         let keys =

@@ -10,7 +10,7 @@ impl Dice {
         Dice(ChaCha8Rng::seed_from_u64(seed))
     }
 
-    /// Returns a number below `bound`, or 0 if that is 0.
+    /// Returns a random number below `bound`, or 0 if `bound` is 0.
     pub(crate) fn below(&mut self, bound: usize) -> usize {
         self.0.random_range(0..bound.max(1) as u64) as usize
     }

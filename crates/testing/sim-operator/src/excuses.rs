@@ -2,8 +2,8 @@
 //! command or a fault allows that. Without an excuse, whatever was acknowledged must stay as it is.
 //!
 //! An excuse covers either individual records, or the records of one topic or group up to the end of the round in which
-//! it is given. Within a topic, retention covers only the records that are old enough, and an unclean election only
-//! those that some replica may have lacked. The history of a run lists each excuse with the command that gave it.
+//! it is given. Within a topic, retention excuses only the records that are old enough, and an unclean election only
+//! the records that were not fully replicated. The history of a run lists each excuse with the command that gave it.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use chronik_types::{SortedMap, SortedSet};
 
 use crate::ledger::Sent;
 
-/// Stands for every topic and group.
+/// A wildcard subject that matches every topic and group.
 pub(crate) const ALL: &str = "*";
 pub(crate) const OFFSETS: &str = "__consumer_offsets";
 pub(crate) const TRANSACTIONS: &str = "__transaction_state";
@@ -29,7 +29,7 @@ pub(crate) enum Excuse {
     Expire,
     /// The records below an offset may be gone. It is given by [`Excuses::trim`].
     Trim,
-    /// A record may be gone if a later one has its key, and so may a tombstone.
+    /// A record may be gone if a later record has its key, or if it is a tombstone.
     Compact,
     /// Any record may be gone: an unclean election, a lost only copy, or a fault while syncs were relaxed.
     Lose,
@@ -47,17 +47,17 @@ pub(crate) enum Excuse {
     Rewind,
     /// The group's rejected records may lack their dead letters, or the schedule may lack its rejected records.
     Discard,
-    /// A record of the group, or with that `deliver-id`, may come before its time.
+    /// A record may be delivered early. The subject is a share group or a `deliver-id`.
     Hurry,
     /// The group may deliver a key's records out of order.
     Reorder,
     /// A node's clock has jumped.
     Jump,
-    /// The record, or those with that `deliver-id`, may never arrive.
+    /// A scheduled record may never arrive. The excuse is given for one record or for a `deliver-id`.
     Cancel,
     /// The topic may refuse any record of its schedule for good.
     Refuse,
-    /// The topic may have got more partitions.
+    /// Partitions may have been added to the topic.
     Grow,
     /// Retention and compaction may not have waited for the topic's table.
     Outrun,
@@ -83,7 +83,7 @@ pub(crate) struct Excuses {
     pub(crate) now: Duration,
     /// When each excuse was first given in a round.
     given: SortedMap<(Excuse, String), SortedMap<u32, Duration>>,
-    /// The last round in which a topic may have lost the records that a replica lacked.
+    /// The last round in which a topic may have lost records that were not on all replicas.
     partial_losses: SortedMap<String, u32>,
     /// The last round in which a topic may have lost even the records that all its replicas had.
     total_losses: SortedMap<String, u32>,
@@ -98,7 +98,7 @@ pub(crate) struct Excuses {
 }
 
 impl Excuses {
-    /// Gives an excuse for a topic or a group. `reason` names the command, setting or fault that allows it.
+    /// Gives an excuse for a topic or a group. `reason` is the command, setting or fault that justifies it.
     pub(crate) fn give(&mut self, excuse: Excuse, subject: &str, reason: &str) {
         if excuse == Excuse::Lose {
             self.total_losses.insert(subject.to_owned(), self.round);
@@ -107,13 +107,13 @@ impl Excuses {
         self.note(excuse, subject, reason);
     }
 
-    /// Lets a topic lose the records that one of its replicas may lack.
+    /// Allows a topic to lose the records that may not be on all of its replicas.
     pub(crate) fn lose_unreplicated(&mut self, topic: &str, reason: &str) {
         self.partial_losses.insert(topic.to_owned(), self.round);
         self.note(Excuse::Lose, topic, reason);
     }
 
-    /// Notes that a topic may have lost records, but excuses only those that are [named](Excuses::name).
+    /// Notes that a topic may have lost records. Only records passed to [`Excuses::name`] are excused.
     pub(crate) fn lose_named(&mut self, topic: &str, reason: &str) {
         self.note(Excuse::Lose, topic, reason);
     }
@@ -145,7 +145,7 @@ impl Excuses {
         self.lifetimes_ms.clear();
     }
 
-    /// Whether what was sent at `sent_ms` may have reached the age that [`Excuses::give_at_age`] has named.
+    /// Whether a record sent at `sent_ms` may have reached the age that was passed to [`Excuses::give_at_age`].
     pub(crate) fn has_aged(&self, excuse: Excuse, topic: &str, sent_ms: i64) -> bool {
         self.horizons_ms.get(&(excuse, topic.to_owned())).is_some_and(|horizon_ms| sent_ms <= *horizon_ms)
     }
@@ -202,12 +202,12 @@ impl Excuses {
         kinds.chain(self.may_tear(record).then_some(Excuse::Tear)).collect()
     }
 
-    /// Whether a topic may have been deleted, or lost records that are not named, at any time since `round` began.
+    /// Like [`Excuses::may_lose_unnamed`], but also true if the topic may have been deleted.
     pub(crate) fn may_lose_any(&self, topic: &str, round: u32) -> bool {
         self.may_lose_unnamed(topic, round) || self.covers(Excuse::Delete, topic, round)
     }
 
-    /// Whether a topic may have lost records that are not named, at any time since `round` began.
+    /// Whether, since `round` began, a topic may have lost records besides the individually excused ones.
     pub(crate) fn may_lose_unnamed(&self, topic: &str, round: u32) -> bool {
         has_since(&self.partial_losses, topic, round)
     }

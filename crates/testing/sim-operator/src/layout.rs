@@ -74,14 +74,14 @@ pub struct Roles {
 #[derive(Clone, Debug)]
 pub struct Layout {
     pub nodes: SortedMap<NodeId, Roles>,
-    /// Whether the voters are in the metadata log (KIP-853), and not in the file.
+    /// Whether the voters are stored in the metadata log (KIP-853), and not in the config file.
     pub is_dynamic: bool,
-    /// The lines that the files of all nodes have.
+    /// The settings that the config files of all nodes share.
     pub file: SortedMap<String, String>,
 }
 
 impl Layout {
-    /// Returns the line of a random cluster with one of these numbers of nodes.
+    /// Returns the script line for a random cluster, whose node count is picked from `counts`.
     pub(crate) fn draw(dice: &mut Dice, counts: &[usize]) -> String {
         let count = dice.pick(counts);
         let is_dynamic = dice.chance(50);
@@ -106,7 +106,7 @@ impl Layout {
     }
 }
 
-/// Returns a node's copy of the lines that all files have. The nodes take the racks in `broker.rack=a,b,c` in turn.
+/// Returns a node's copy of the shared settings. The racks in `broker.rack=a,b,c` are assigned round-robin.
 pub fn file_of(node: NodeId, common: &SortedMap<String, String>) -> SortedMap<String, String> {
     let mut file = common.clone();
     if let Some(racks) = file.get_mut("broker.rack") {

@@ -51,7 +51,7 @@ pub(crate) struct Ledger {
 pub(crate) struct Sent {
     pub(crate) topic: String,
     pub(crate) topic_id: TopicId,
-    /// Whether the request named the topic by its id. If not, another topic of that name may have got the record.
+    /// Whether the request specified the topic by id. If not, a re-created topic may have received the record.
     pub(crate) is_sent_by_id: bool,
     pub(crate) partition: i32,
     pub(crate) key: Vec<u8>,
@@ -69,7 +69,7 @@ pub(crate) struct Sent {
     pub(crate) was_read: bool,
     /// Whether the record is known to have been sent in only one request.
     pub(crate) is_sent_once: bool,
-    /// The excuses that were given for this individual record.
+    /// The anomalies, such as loss or duplication, that the checks must tolerate for this individual record.
     pub(crate) excuses: SortedSet<Excuse>,
     /// Whether the coverage statistics already count the record.
     pub(crate) is_counted: bool,
@@ -130,7 +130,7 @@ pub(crate) enum Ending {
     Committed,
 }
 
-/// What the members of a share group have got.
+/// What the members of a share group have received.
 #[derive(Default)]
 pub(crate) struct Queue {
     pub(crate) delivered: SortedSet<usize>,

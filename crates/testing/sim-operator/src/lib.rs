@@ -1,9 +1,9 @@
 //! A random operator that acts on a cluster under load, and a model of what users expect, which checks the result. This
 //! crate is a test, and is not part of the binary.
 //!
-//! A run is a script: lines of text, most of them `chronik` commands, which `draw` takes from the tables of keys and
-//! commands. `act` carries a line out, while the clients of `load` record in a `ledger` what they were told. A `check`
-//! ends each round. The same code drives the simulation and real processes, each behind the trait [`Site`].
+//! A run executes a script, whose lines are mostly `chronik` commands. The module `draw` generates the lines at random,
+//! and `act` executes them. Meanwhile the clients in `load` record their requests and responses in a `ledger`. A
+//! `check` ends each round. The trait [`Site`] lets the same code drive both the simulation and real processes.
 //!
 //! docs/design/operator.md has the model, and says how to add a feature.
 #![allow(clippy::missing_errors_doc, reason = "only tests call this crate")]

@@ -41,7 +41,7 @@ pub enum Script {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Focus {
     All,
-    /// Records that wait: pauses, order by key, and schedules.
+    /// Delayed delivery: retry backoffs and key order in share groups, and schedules.
     Queues,
     /// The Iceberg table of one topic.
     Tables,
@@ -71,7 +71,7 @@ pub struct Report {
 pub(crate) struct Operator {
     /// The name of the cluster's site.
     pub(crate) name: String,
-    /// The other clusters, by name. Only the one with the applications has any.
+    /// The standby clusters, by name. Empty unless this cluster hosts the applications.
     pub(crate) standbys: SortedMap<String, Standby>,
     pub(crate) site: Box<dyn Site>,
     pub(crate) layout: Layout,
@@ -161,7 +161,7 @@ pub(crate) fn for_good(violation: anyhow::Error) -> anyhow::Error {
     anyhow::Error::msg(Final(violation))
 }
 
-/// Runs a script on the site that `build` makes for its first line. A panic, also of a simulated node, is a violation.
+/// Runs a script on the cluster that `build` creates from the script's first line. Any panic counts as a violation.
 pub fn run(script: Script, build: impl FnOnce(&Layout) -> Result<Box<dyn Site>>) -> Report {
     let mut report = Report::default();
     let outcome = catch_unwind(AssertUnwindSafe(|| carry_out(script, build, &mut report)));
@@ -255,7 +255,7 @@ impl Operator {
                 .then_some(())
                 .with_context(|| format!("not served: {joined} brokers have joined"))
         })?;
-        // Alice has all her rights, and the one denial, through groups.
+        // Alice gets her allow ACLs and her one deny ACL through user groups.
         let rights = ["app", "Group:staff"].into_iter().flat_map(|user| {
             ["topic", "group", "transactional-id"].map(|kind| format!("acl add {user} all {kind}:*"))
         });

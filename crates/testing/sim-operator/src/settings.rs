@@ -1,6 +1,6 @@
 //! The values that settings may have had in this round: those of the last check, and all that were asked for since.
 //!
-//! A change without an answer may have taken effect, and brokers learn of one at different times. So the model never
+//! An unanswered change may have taken effect, and brokers learn of a change at different times. So the model never
 //! asks which value is in force, only which values are possible.
 
 use chronik_admin::Changes;
@@ -80,15 +80,15 @@ impl Settings {
         self.checked.entry(level).or_default().extend(asked.filter_map(|(key, value)| Some((key, value?))));
     }
 
-    /// Returns the key's value if it was the same throughout the round, and `None` otherwise. `default` stands for "no
-    /// override".
+    /// Returns the key's value if it was the same throughout the round, and `None` otherwise. `default` is the value
+    /// to assume when there is no override.
     pub(crate) fn constant<'a>(&'a self, level: &Level, key: &str, default: &'a str) -> Option<&'a str> {
         let mut values: SortedSet<&str> =
             self.values(level, key).iter().map(|it| it.unwrap_or(default)).collect();
         if values.len() == 1 { values.pop_first() } else { None }
     }
 
-    /// Returns the possible overrides of a key. `None` stands for having none.
+    /// Returns the possible overrides of a key. The set contains `None` if the key may have had no override.
     pub(crate) fn values(&self, level: &Level, key: &str) -> SortedSet<Option<&str>> {
         let checked = self.checked.get(level).and_then(|all| all.get(key)).map(String::as_str);
         let asked = self.asked.get(level).into_iter().flatten().filter(|(name, _)| name == key);

@@ -5,7 +5,7 @@ use crate::operator::Report;
 /// The maximum number of replays that shrinking may use.
 const RUNS_MAX: usize = 150;
 
-/// Removes ever smaller parts of the script of `failed`, as long as `replay` ends in a violation of the same kind.
+/// Tries to remove ever smaller chunks of `failed.script`. A removal is kept if `replay` still fails in the same way.
 pub fn shrink(mut failed: Report, mut replay: impl FnMut(Vec<String>) -> Report) -> Report {
     let kind = |report: &Report| Some(report.violation.as_ref()?.split(':').next()?.to_owned());
     let wanted = kind(&failed);

@@ -36,7 +36,7 @@ impl User {
 }
 
 /// A cluster with the nodes and the settings of a [`crate::Layout`], an object store and a schema registry. Its brokers
-/// have one listener without a login, and one with it. At first no node runs.
+/// have one unauthenticated listener and one that requires a login. All nodes are initially stopped.
 pub trait Site {
     /// Returns what a user's tools and clients run on. Its connections are logged in, whatever a command asks for.
     fn platform(&self, user: User) -> Arc<dyn Platform>;
@@ -88,7 +88,7 @@ pub trait Site {
         anyhow::bail!("only the simulation takes backups")
     }
 
-    /// Returns the names of the faults that can be injected. Those that may end a node begin with `disk-`.
+    /// Returns the names of the faults that can be injected. A fault that may make a node exit has the prefix `disk-`.
     fn faults(&self) -> &'static [&'static str];
 
     /// Injects a fault at a node, or at the store.
@@ -120,7 +120,7 @@ pub trait Site {
     /// Returns the names of the files and folders in the log directories and in the store.
     fn file_names(&self) -> SortedSet<String>;
 
-    /// Returns the store as it truly is: it answers at once, and has no faults. Without it, no table's files are read.
+    /// Returns direct access to the object store, without latency or faults. If `None`, table files are not checked.
     fn objects(&self) -> Option<Arc<dyn Store>> {
         None
     }
@@ -147,7 +147,7 @@ pub trait Site {
     /// Renames a file of a node.
     ///
     /// # Errors
-    /// Those of the file system.
+    /// The file system's rename fails.
     fn rename(&mut self, _node: NodeId, from: &Path, to: &Path) -> std::io::Result<()> {
         std::fs::rename(from, to)
     }
@@ -174,7 +174,7 @@ pub trait Site {
     }
 }
 
-/// A process with a real client library, which answers each line with one line. `load/library.rs` describes them.
+/// A process that runs a real client library, driven by the line-based protocol that `load/library.rs` describes.
 pub trait Program: Send + Sync {
     /// Sends a request, and blocks until its answer has come.
     ///

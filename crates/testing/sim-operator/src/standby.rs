@@ -7,7 +7,7 @@ use crate::operator::Operator;
 /// A cluster without applications.
 pub(crate) struct Standby {
     pub(crate) operator: Operator,
-    /// The standby's mirror of the home cluster. The mirror is named after the home.
+    /// The standby's mirror of the cluster that hosts the applications. The mirror is named after that cluster.
     pub(crate) mirror: Option<Mirror>,
 }
 

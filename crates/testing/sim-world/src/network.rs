@@ -110,7 +110,7 @@ pub struct Socket {
     pub accepted: Lifetime,
 }
 
-/// Tells when one end of a connection was closed. Clones share it.
+/// Records when one end of a connection was closed. Clones share the value.
 #[derive(Clone, Debug, Default)]
 pub struct Lifetime(Arc<OnceLock<Duration>>);
 

@@ -24,7 +24,7 @@ pub const EPOCH_MS: i64 = 1_700_000_000_000;
 /// A future that the simulation runs.
 pub type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// Identifies one run of one node. 0 stands for the clients.
+/// Identifies one run of one node. The value 0 is reserved for the clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Life(pub u64);
 
@@ -85,7 +85,7 @@ pub struct Step {
     pub life: Life,
     /// Whether the node halted, so that the caller must end its life.
     pub halted: bool,
-    /// Whether a task was polled, which a real node does on a network thread, and not a blocking job run.
+    /// Whether the step polled a task, as a real node's network thread does. False for timers and blocking jobs.
     pub is_task: bool,
 }
 
@@ -248,7 +248,7 @@ impl World {
         state.paused.insert(life, Held { ready, work: Vec::new() });
     }
 
-    /// Lets a paused life go on.
+    /// Resumes a paused life.
     pub fn resume(&self, life: Life) {
         let state = &mut *self.lock();
         let Some(held) = state.paused.remove(&life) else { return };

@@ -170,9 +170,9 @@ pub struct Cluster {
     pub invariants: Invariants,
     /// The run's statistics so far.
     pub tally: Tally,
-    /// The nodes that stay down, whatever repair is due.
+    /// The nodes that must stay down, even if a `Repair::Start` is due.
     pub held: SortedSet<NodeId>,
-    /// The nodes that have ended by themselves, each with its reason.
+    /// The nodes that have halted on their own, each with its reason.
     pub ends: Vec<(NodeId, String)>,
     pub(crate) health: Health,
     repairs: SortedSet<(Duration, Repair)>,

@@ -220,7 +220,7 @@ impl Cluster {
         self.tally.disk_faults += 1;
     }
 
-    /// Makes one round of the node's syncs take `duration` longer. Its other disk work goes on.
+    /// Makes one round of the node's syncs take `duration` longer. Its other disk work is not affected.
     pub(crate) fn stall_sync(&mut self, id: NodeId, duration: Duration) {
         journal::note(&format!("a sync of n{id} is to take {duration:?}"));
         self.nodes[&id].machine.sync_stall_us.store(duration.as_micros() as u64, Ordering::Relaxed);

@@ -12,7 +12,7 @@ use chronik_sim::scenarios::Scenario;
 
 use crate::{Arguments, SCENARIOS, in_parallel, run_seed};
 
-/// The scenarios whose share of the time is more than 1.
+/// The weights by which the search time is divided. A scenario that is not listed has weight 1.
 const WEIGHTS: [(&str, u32); 9] = [
     ("cluster", 30),
     ("transactions", 15),

@@ -1,18 +1,18 @@
 //! `cargo sim [--scenario NAME] [--seeds N] [--from S]`: runs seeds and reports their violations. `--quick` runs
-//! the seeds of CI instead.
+//! the seeds that CI uses instead.
 //!
 //! Seeds run in parallel on all processors, and one in sixteen runs twice to check determinism. The exit code is 1 if
 //! any seed fails. To reproduce a failure and print every line, use `--scenario NAME --seeds 1 --from SEED
 //! --echo`. `--traces` prints a hash of each run, which is equal for two versions of the code that behave the same.
-//! `--planted FAULT` plants a bug in all nodes; `--find-planted` checks that every bug in [`search::SEARCHES`] is
-//! detected, except those in [`search::SLOW`] with `--skip-slow`, or only the one that `--planted` names.
+//! `--planted FAULT` plants a bug in all nodes. `--find-planted` checks that every bug in [`search::SEARCHES`] is
+//! detected. Add `--skip-slow` to leave out those in [`search::SLOW`], or `--planted` to check only one.
 //!
-//! `--search MINUTES` runs fresh seeds of all scenarios, or of the one named, for that long ([`fresh`]).
+//! `--search MINUTES` runs new seeds of all scenarios, or only of `--scenario`, for that long ([`fresh`]).
 //!
-//! A failing seed of `operator`, `queues`, `tables` or `key-search` that is run alone is shrunk to a script, unless
-//! `--echo` is given. `--script FILE` runs a script once for each seed, which decides the timing.
+//! If a single seed of `operator`, `queues`, `tables` or `key-search` is run and fails, it is shrunk to a script,
+//! unless `--echo` is given. `--script FILE` runs a script once for each seed. The seed then decides the timing.
 //! With `--cover`, `operator` also fails if a setting, an API, a pair of features or a kind of event never occurred,
-//! or if more than one record in ten was excused from the checks.
+//! or if more than one record in ten was exempt from the checks.
 //!
 //! `--controller-cost PARTITIONS [--brokers N]` runs no scenario, and prints what such a cluster costs its controller.
 
@@ -40,7 +40,7 @@ const TWICE: u64 = 16;
 /// How many seeds `--quick` runs at most while it waits for a scenario's events.
 const QUICK_SEEDS_MAX: u64 = 30;
 
-/// Whether the events that a scenario exists for have all happened.
+/// Returns whether all the events that a scenario is meant to exercise have happened.
 type Exercised = fn(&Tally) -> bool;
 
 /// The scenarios by name, each with the least number of seeds that `--quick` runs, and the events that it waits for.
@@ -227,7 +227,7 @@ fn run() -> Result<bool> {
     Ok(all_passed)
 }
 
-/// Runs the first seeds of each chosen scenario; true if none had a violation, and the scenarios' events happened.
+/// Runs the first seeds of each chosen scenario. Returns true if all passed and every expected event happened.
 ///
 /// Any change to the node changes what a seed does, so a fixed number of seeds would sometimes miss a rare event. Seeds
 /// are therefore added until the events have happened, up to [`QUICK_SEEDS_MAX`].
@@ -254,7 +254,7 @@ fn run_quick(chosen: impl Fn(&str) -> bool, options: &Arguments) -> bool {
     failed.into_inner() == 0
 }
 
-/// Runs a script of the random operator once for each seed; true if none had a violation.
+/// Runs a script of the random operator once for each seed. Returns true if no seed had a violation.
 fn replay(path: &str, options: &Arguments) -> Result<bool> {
     let text = std::fs::read_to_string(path).with_context(|| format!("read {path}"))?;
     let failed = AtomicU64::new(0);
@@ -307,7 +307,7 @@ fn in_parallel(numbers: Range<u64>, work: impl Fn(u64) + Sync) {
     });
 }
 
-/// Searches for each planted fault; true if all are found.
+/// Searches for each planted fault. Returns true if all are found.
 fn find_planted(options: &Arguments) -> bool {
     let missed = AtomicU64::new(0);
     in_parallel(0..search::SEARCHES.len() as u64, |at| {
@@ -327,7 +327,7 @@ fn find_planted(options: &Arguments) -> bool {
     missed.into_inner() == 0
 }
 
-/// Runs the seeds of a scenario; true if no seed had a violation.
+/// Runs the seeds of a scenario. Returns true if no seed had a violation and `--cover` found nothing missing.
 fn run_seeds(name: &str, scenario: Scenario, options: &Arguments) -> Result<bool> {
     let sum = Mutex::new((Tally::default(), Vec::new()));
     let count = options.seeds;
@@ -391,7 +391,7 @@ fn first_difference(first: &[String], second: &[String]) -> String {
     format!("their journals part at line {}:\n  {common}\n< {one}\n> {other}", at + 1)
 }
 
-/// Turns a panic into a violation. It is a node's own, or reports a violation found while a command was running.
+/// Turns a panic into a failed outcome. Either a node panicked, or a violation was found while a command was running.
 fn broken(panic: &Box<dyn std::any::Any + Send>) -> Outcome {
     let text = panic.downcast_ref::<String>().map(String::as_str);
     let text = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("a panic");

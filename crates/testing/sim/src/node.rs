@@ -24,9 +24,9 @@ use crate::world::{Halted, Life, World};
 /// How a node crashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Death {
-    /// The process is killed, or ends itself: what it wrote stays, its connections are reset.
+    /// The process is killed or halts. Its writes survive, and its connections are reset.
     Killed,
-    /// The host loses power: what was not synced is lost or torn, and no peer is told.
+    /// The host loses power. Unsynced writes are lost or torn, and peers see no connection reset.
     PowerLoss,
 }
 
@@ -87,10 +87,10 @@ struct Run {
 }
 
 impl SimNode {
-    /// A node that has not been started yet, its directory formatted as the plan says.
+    /// Creates a node without starting it, and formats its directory if the plan requires that.
     ///
     /// # Errors
-    /// The configuration or the formatting is wrong.
+    /// The configuration is invalid, or formatting fails.
     pub fn new(world: &World, network: &Network, plan: &Plan, of: &NodePlan) -> Result<SimNode> {
         let skew_ms = world.below(60_000) as i64 - 30_000;
         let mut node = SimNode {

@@ -13,7 +13,7 @@ use crate::world::World;
 pub const BROKER_PORT: u16 = 9092;
 /// The port of the controller listener.
 pub const CONTROLLER_PORT: u16 = 9093;
-/// The port of the listener with a login, which a broker has if `sasl.enabled.mechanisms` is set.
+/// The port of the SASL listener, which a broker has if `sasl.enabled.mechanisms` is set.
 pub const LOGIN_PORT: u16 = 9094;
 /// The cluster id of every simulation.
 pub const CLUSTER_ID: &str = "c2ltdWxhdGVkY2x1c3Rlcg";
@@ -25,9 +25,9 @@ pub const DATA: &str = "/data";
 pub struct NodePlan {
     /// The node id.
     pub id: NodeId,
-    /// `process.roles` has `broker`.
+    /// Whether `process.roles` includes `broker`.
     pub is_broker: bool,
-    /// `process.roles` has `controller`.
+    /// Whether `process.roles` includes `controller`.
     pub is_controller: bool,
     /// Whether the node is one of the initial voters.
     pub votes: bool,
@@ -40,7 +40,7 @@ pub struct NodePlan {
 pub struct Plan {
     /// The cluster's nodes.
     pub nodes: Vec<NodePlan>,
-    /// The voters are in the log (KIP-853), not in the configuration.
+    /// Whether the voter set is stored in the metadata log (KIP-853) instead of the configuration.
     pub is_dynamic: bool,
     /// Configuration that all nodes have.
     pub common: SortedMap<String, String>,
@@ -52,7 +52,7 @@ pub fn host(node: NodeId) -> Host {
 }
 
 impl Plan {
-    /// A single node with its own cluster, which formats itself.
+    /// A cluster of one node, which formats its own directory when it first starts.
     pub fn single() -> Plan {
         let directory = Uuid::nil();
         let only = NodePlan { id: NodeId(1), is_broker: true, is_controller: true, votes: true, directory };

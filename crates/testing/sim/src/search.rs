@@ -11,7 +11,7 @@ use crate::scenarios::{self, Outcome, Scenario};
 /// How many seeds are tried for each fault.
 pub const SEEDS_MAX: u64 = 300;
 
-/// The scenario that runs one of the operator's scripts, for a fault whose steps are rarely drawn.
+/// Builds a scenario that runs a fixed operator script, for a fault that random steps would rarely trigger.
 macro_rules! script {
     ($name:literal) => {
         |world, _| {
@@ -21,8 +21,8 @@ macro_rules! script {
     };
 }
 
-/// Each fault, the scenario that detects it, and text that the violation must contain. At least about one seed in fifty
-/// must detect it. A test checks that no fault is left out.
+/// Each fault, the scenario that detects it, and text that the violation must contain. Choose a scenario that detects
+/// the fault in roughly 2% of its seeds or more. A test checks that no fault is left out.
 pub const SEARCHES: &[(PlantedFault, Scenario, &str)] = &[
     (PlantedFault::FollowersPropose, scenarios::cluster::run, "Failed to propose"),
     (PlantedFault::SkipPersist, scenarios::cluster::run, "epochs go up"),
@@ -151,7 +151,7 @@ pub const SEARCHES: &[(PlantedFault, Scenario, &str)] = &[
     (PlantedFault::UnderstateLag, scenarios::mirror::run, "lag is honest"),
 ];
 
-/// The faults that CI leaves to the full search, since they take many or long seeds to find.
+/// The faults that CI leaves to the full search, because finding them takes many seeds or long runs.
 pub const SLOW: &[PlantedFault] = &[
     PlantedFault::IgnoreDivergence,
     PlantedFault::TakeFencedCommits,
@@ -198,7 +198,7 @@ pub const SLOW: &[PlantedFault] = &[
 /// Returns the first seed in which `fault` causes a violation whose text contains `words`.
 pub fn first_seed(fault: PlantedFault, scenario: Scenario, words: &str) -> Option<u64> {
     (0..SEEDS_MAX).find(|&seed| {
-        // A planted fault may also trip an assertion, which is not the violation that is looked for.
+        // A planted fault may also trip an assertion. Catch the panic, and do not count it as a detection.
         let run = || planted::with(Some(fault), || scenarios::run(scenario, seed, false));
         let outcome = std::panic::catch_unwind(run);
         outcome.is_ok_and(|outcome| outcome.violations.iter().any(|text| text.contains(words)))

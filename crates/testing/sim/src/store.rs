@@ -1,7 +1,7 @@
-//! The simulated object store: a [`MemoryStore`] behind delays and failures that the seed draws.
+//! The simulated object store: a [`MemoryStore`] with random delays and failures, determined by the seed.
 //!
-//! A request that was sent takes effect whatever becomes of its sender, and at most [`LANDS_MAX`] later. The store
-//! never loses or damages an object for good: only its answers are wrong.
+//! A request can take effect even after its sender has died, but at most [`LANDS_MAX`] after it was sent. The store
+//! never loses or damages a stored object: only its responses can be wrong.
 
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -20,7 +20,7 @@ const MS: Duration = Duration::from_millis(1);
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// The longest time from sending a request to its effect.
 pub const LANDS_MAX: Duration = Duration::from_secs(3);
-/// The percentage of requests that each kind of lie affects.
+/// The probability, in percent, of each kind of fault under [`Condition::Lying`] and [`Condition::Garbling`].
 const LIES: u64 = 12;
 
 /// How the store behaves.
@@ -35,11 +35,11 @@ pub enum Condition {
     Down,
     /// It refuses the credentials.
     Refusing,
-    /// Requests time out. Half of them take effect, before or after that.
+    /// Requests time out. Half of them still take effect, before or after the timeout.
     Hanging,
     /// Some requests fail or time out, with or without effect. Some reads are short, damaged or find nothing.
     Lying,
-    /// No request fails, so long jobs get to their end. Some reads are damaged.
+    /// No request fails, so long jobs can finish. Some reads return damaged bytes.
     Garbling,
 }
 
@@ -72,7 +72,8 @@ pub struct SimStore {
     life: Life,
 }
 
-/// When a request takes effect, if at all; when it is answered; and the error in place of its result.
+/// The outcome of a request: the delay until it takes effect (`None` if it never does), the delay until the response,
+/// and the error that replaces its result, if any.
 type Fate = (Option<Duration>, Duration, Option<StoreError>);
 
 impl SimStore {
@@ -81,12 +82,12 @@ impl SimStore {
         SimStore { objects: MemoryStore::new(), world: world.clone(), state: Arc::default(), life: CLIENTS }
     }
 
-    /// The store as one run of a node uses it.
+    /// Returns a handle for `life`, which is one run of a node from its start until it stops.
     pub fn for_life(&self, life: Life) -> Arc<dyn Store> {
         Arc::new(SimStore { life, ..self.clone() })
     }
 
-    /// Puts the store into a condition, after which it is good again.
+    /// Puts the store into `condition` for `duration`. Afterwards it returns to [`Condition::Good`].
     pub fn set_condition(&self, condition: Condition, duration: Duration) {
         journal::note(&format!("the store is {condition:?} for {duration:?}"));
         let until = self.world.now() + duration;

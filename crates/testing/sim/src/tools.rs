@@ -45,7 +45,8 @@ pub fn servers(cluster: &Cluster, port: u16) -> Vec<Address> {
         .collect()
 }
 
-/// A cluster that runs while a tool waits. A violated invariant unwinds the tool, with the violation as text.
+/// Advances a simulated cluster whenever a tool blocks on it. If an invariant is violated, the tool panics with the
+/// violation as its message.
 pub struct Tools {
     cluster: Arc<Mutex<Cluster>>,
     /// All clusters in the same simulated world, including this one.
@@ -54,7 +55,7 @@ pub struct Tools {
 }
 
 impl Tools {
-    /// Takes over the stepping of a cluster.
+    /// Takes ownership of `cluster`, to step it while a tool waits.
     pub fn new(cluster: Cluster) -> Arc<Tools> {
         Tools::among(Arc::default(), cluster)
     }
@@ -78,7 +79,7 @@ impl Tools {
         others.flat_map(|other| lock(other).nodes.keys().copied().collect::<Vec<_>>()).collect()
     }
 
-    /// Runs the next step of the world, and checks the node that it belongs to.
+    /// Runs the next step of the simulation, and checks the invariants of the node that took the step.
     pub(crate) fn step(&self) -> anyhow::Result<()> {
         let all = lock(&self.all);
         all.iter().try_for_each(|cluster| lock(cluster).repair_due())?;
@@ -114,7 +115,7 @@ impl Executor for Tools {
     }
 }
 
-/// Runs `step` until `future` is complete. A failed step unwinds, with the violation as text.
+/// Runs `step` until `future` is complete. If a step fails, panics with the violation as the message.
 pub(crate) fn drive(mut future: Pin<&mut dyn Future<Output = ()>>, step: impl Fn() -> anyhow::Result<()>) {
     let woken = Arc::new(Woken::default());
     let waker = Waker::from(Arc::clone(&woken));

@@ -42,10 +42,10 @@ pub fn rules(client: &mut Client) -> AuthorizerConfig {
     }
 }
 
-/// Warns about the accounts that may write the catalog of tiered storage or the schemas topic under Kafka, but not
-/// under Chronik, which requires an ACL with the topic's exact name. Kafka's brokers and Confluent's registry write
-/// those topics as ordinary clients, often with an ACL for all topics. Returns a sentence for each of `topics` that has
-/// such accounts.
+/// Returns a warning for each of `topics` that some account may write under Kafka, but not under Chronik.
+///
+/// For the tiered storage catalog and the schemas topic, Chronik requires an ACL with the topic's exact name. Kafka's
+/// brokers and Confluent's registry write these topics as ordinary clients, often with only a wildcard ACL.
 pub fn describe_writers<'a>(
     rules: &AuthorizerConfig,
     state: &ClusterState,

@@ -1,4 +1,4 @@
-//! A group's committed offsets. Both `group` and `records` use these types, since a reader may start at such offsets.
+//! A group's committed offsets. The `group` module shares these types with `records`, whose readers can start there.
 
 use chronik_types::SortedMap;
 

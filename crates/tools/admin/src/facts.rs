@@ -82,8 +82,8 @@ pub struct Load {
 }
 
 impl Facts {
-    /// Fetches the cluster state. `quorum_client` has a short timeout and is used for the quorum only: brokers and
-    /// partitions come from the broker's own metadata, and matter most when no controller responds.
+    /// Fetches the cluster state. Only the quorum is described with `quorum_client`, which should have a short timeout.
+    /// The brokers and partitions come from a broker's own metadata, so they are reported even without a controller.
     ///
     /// # Errors
     /// As [`Facts::without_disks`]. A broker that does not report its storage is noted in the result.
@@ -141,7 +141,7 @@ impl Facts {
         }
     }
 
-    /// Returns all known nodes by id. A voter that also observes, with another directory, is listed twice.
+    /// Returns all known nodes by id. A voter that is also an observer under another directory id is listed twice.
     pub fn nodes(&self) -> Vec<Node<'_>> {
         let mut nodes = Vec::new();
         for (role, member) in self.quorum().into_iter().flat_map(Quorum::members) {

@@ -29,8 +29,8 @@ pub trait Platform: Executor {
     /// The URL is invalid, or no answer arrives.
     fn http(&self, method: &str, url: &str, body: Body<'_>, tls: &dyn Lookup) -> Result<(u16, Bytes)>;
 
-    /// Returns an object store that replaces the one that a command names. With `None`, the command opens that store
-    /// itself.
+    /// Returns an object store that commands must use instead of the one in their arguments. If `None`, a command opens
+    /// the store itself.
     fn store(&self) -> Option<Arc<dyn Store>>;
 
     /// Shows the user a diagnostic line, such as a warning, apart from the command's output.
@@ -76,7 +76,7 @@ pub fn now() -> Millis {
     ask_env(|env| env.now())
 }
 
-/// Returns the time since some fixed moment. It never goes back, so deadlines are on this clock.
+/// Returns the time on a monotonic clock. Use this clock for deadlines.
 pub fn elapsed() -> Duration {
     ask_env(|env| env.elapsed())
 }

@@ -24,15 +24,15 @@ const COARSE_KEYS: [&str; 2] = ["log.retention.minutes", "log.retention.hours"];
 pub struct Loss {
     /// The topics whose retention becomes shorter.
     shortened: Vec<String>,
-    /// The records that those topics hold, and the part of them that is beyond the new limits.
+    /// The records in the `shortened` topics. `expiring` is the part that is beyond the new limits.
     held: Amount,
     expiring: Amount,
-    /// The topics that become compacted, and what they hold.
+    /// The topics that become compacted. `compactable` counts their records.
     compacted: Vec<String>,
     compactable: Amount,
     /// The topics that may be affected, but could not be measured.
     unknown: Vec<String>,
-    /// The tables with rows whose retention becomes shorter.
+    /// The tables whose retention becomes shorter, and that may have rows.
     tables: Vec<String>,
 }
 
@@ -261,7 +261,7 @@ impl Stricter {
         }
     }
 
-    /// Compares a topic that has `settings` with itself after `changes` in `layer`.
+    /// Returns the limits that become stricter for a topic with `settings` when `changes` are applied at `layer`.
     fn of(settings: &[Setting], layer: Source, changes: &Changes) -> Stricter {
         let resolve = |changes: &[(String, Option<String>)]| {
             let [topic, broker, cluster, file] =

@@ -44,8 +44,8 @@ pub fn offsets(client: &mut Client, topics: &[Topic]) -> SortedMap<String, Sorte
     found
 }
 
-/// Returns each topic's number of records, counted by offsets: it includes transaction markers, and what compaction has
-/// removed. Topics of which a partition does not answer are omitted.
+/// Returns each topic's record count, computed from offsets, so it includes transaction markers and records that
+/// compaction has removed. A topic is omitted if the offsets of any partition are unavailable.
 pub fn records(client: &mut Client, topics: &[Topic]) -> SortedMap<String, i64> {
     let known = offsets(client, topics);
     let count = |topic: &Topic| {

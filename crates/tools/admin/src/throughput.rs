@@ -6,7 +6,7 @@ use chronik_types::NodeId;
 
 use crate::Client;
 
-/// Returns the sum over `brokers`, and those of them that have not reported their rates.
+/// Returns the total throughput of `brokers`, and the ids of the brokers that did not report their rates.
 pub fn total(client: &mut Client, brokers: &[NodeId]) -> (Throughput, Vec<NodeId>) {
     let mut sum = Throughput::default();
     let mut missing = Vec::new();
@@ -22,8 +22,8 @@ pub fn total(client: &mut Client, brokers: &[NodeId]) -> (Throughput, Vec<NodeId
     (sum, missing)
 }
 
-/// Adds `other` to `sum`, aligned at their ends. Both series end now, but that of a broker that has restarted is
-/// shorter.
+/// Adds `other` to `sum`, aligned at their ends. Both series end at the current time, but a recently restarted broker
+/// has a shorter one.
 fn add(sum: &mut Vec<u64>, mut other: Vec<u64>) {
     if other.len() > sum.len() {
         std::mem::swap(sum, &mut other);

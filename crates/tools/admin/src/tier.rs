@@ -11,7 +11,7 @@ use crate::mirror::MirroredTopic;
 use crate::{Client, Error, Owner, Setting, Topic, Wanted, in_requests, led_partitions};
 
 pub const ENABLE_KEY: &str = "remote.storage.enable";
-/// The setting that makes a tiered topic read-only while it is 0.
+/// A tiered topic is read-only while this setting is 0.
 pub const READ_ONLY_KEY: &str = "max.message.bytes";
 const POLICY_KEY: &str = "cleanup.policy";
 
@@ -72,7 +72,7 @@ pub fn describe(client: &mut Client, broker: NodeId, partitions: Wanted) -> Resu
     }
 }
 
-/// What the brokers report of tiered storage.
+/// What the brokers report about tiered storage.
 #[derive(Default)]
 pub struct Status {
     /// Each live broker's tiering state. It is `None` for a Kafka broker, and for a user who may not describe the

@@ -47,7 +47,7 @@ pub fn logs(client: &mut Client) -> Option<SortedMap<TopicId, Logs>> {
     Some(all)
 }
 
-/// Has the brokers remove what they keep of a deleted topic.
+/// Asks the cluster to remove the data that it has kept of a deleted topic.
 ///
 /// # Errors
 /// The controller does not answer, or the user may not delete a topic of that name.
@@ -69,11 +69,11 @@ pub struct Undelete {
 }
 
 impl Undelete {
-    /// Has the brokers recover their logs, and the controller create the read-only topic `name` from them.
+    /// Asks the brokers to recover the kept logs, and then the controller to create the read-only topic `name` on them.
     ///
     /// # Errors
-    /// A running broker does not answer or refuses `name` because its records would be less protected under it, or the
-    /// controller refuses.
+    /// A running broker does not answer, or the controller refuses. A broker also refuses a new `name` under which the
+    /// records would be less protected.
     pub fn begin(
         client: &mut Client,
         deleted: &Deleted,
@@ -142,7 +142,7 @@ impl Undelete {
                 set => set.err().map(|error| error.to_string()),
             };
         }
-        // Never restore the retention of a schedule, because its pending records may be older than that.
+        // Never restore the retention of a schedule, because it could expire records that are still pending.
         let restores_retention = self.plan.switched_off.iter().all(|(key, _)| key != TARGET_KEY)
             && Loss::estimate(client, &Owner::Topic(self.name.clone()), &self.plan.retention)
                 .is_ok_and(|loss| !loss.is_immediate());
@@ -150,7 +150,7 @@ impl Undelete {
         Ok(restores_retention)
     }
 
-    /// Has the leaders abort open transactions, and waits until every partition has a leader for which `obstacle`
+    /// Asks the leaders to abort open transactions, and waits until every partition has a leader for which `obstacle`
     /// returns `None`.
     fn await_leaders(
         &mut self,

@@ -52,7 +52,7 @@ pub fn set_membership(client: &mut Client, user: &str, group: &str, is_member: b
     client.ask_any(&format!("the groups of {user}"), &call)
 }
 
-/// Deletes a user's passwords, and takes away the rights of the user's groups. Returns whether the user had any.
+/// Deletes a user's passwords, and revokes the user's group memberships. Returns whether the user had either.
 ///
 /// # Errors
 /// As [`set_membership`].

@@ -31,7 +31,7 @@ pub struct Visitor {
     kept: Mutex<Kept>,
 }
 
-/// Why the node does not go on with a visitor's work.
+/// Why the node aborts a visitor's request.
 #[derive(Debug, thiserror::Error)]
 pub enum Refusal {
     #[error("the visitor has left")]
@@ -61,7 +61,7 @@ impl Visitor {
         (bytes <= BYTES_MAX && kept.try_resize(bytes)).then_some(()).ok_or(Refusal::Memory)
     }
 
-    /// Notes that all that was collected has been dropped.
+    /// Releases all charged memory. Call this after dropping the collected records.
     pub(crate) fn release(&self) {
         self.kept.lock().resize(0);
     }

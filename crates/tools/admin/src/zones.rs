@@ -36,7 +36,7 @@ pub fn racks(facts: &Facts) -> SortedSet<String> {
 }
 
 impl Traffic {
-    /// Asks the brokers. Returns `None` if none with a rack answers.
+    /// Fetches and sums the traffic of all brokers. Returns `None` if no broker with a rack answers.
     pub fn ask(client: &mut Client, facts: &Facts) -> Option<Traffic> {
         let mut traffic = Traffic { racks: racks(facts), ..Traffic::default() };
         for (id, broker) in &facts.brokers {

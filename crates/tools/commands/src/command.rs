@@ -1,4 +1,4 @@
-//! The list of the commands that do not run a node. The binary adds it to its own.
+//! The commands that do not run a node. The `chronik` binary merges them with its own commands.
 
 use anyhow::Result;
 

@@ -1,10 +1,10 @@
 //! `chronik health`: checks whether a node serves requests. Meant for health checks in containers that have no shell or
 //! other tools.
 //!
-//! The check uses ordinary client requests. A broker accepts clients once it is registered and caught up, so any
-//! response shows that much. With `--node`, the response must also list that node as unfenced. A broker's metadata
-//! names a controller even when none is running, so the check also describes the quorum, which needs a live controller.
-//! Only the broker knows whether it serves all of its replicas, and says so in DescribeLogDirs.
+//! A broker accepts clients only once it is registered and caught up, so any response proves both. With `--node`, the
+//! response must also list that node as unfenced. A broker's metadata lists a controller even when none is running, so
+//! the check also describes the quorum, which needs a live controller. Finally, it asks the broker for failed log
+//! directories (DescribeLogDirs) and for replicas that it cannot serve (Chronik's own `DescribeStorage` call).
 
 use std::time::Duration;
 

@@ -119,7 +119,7 @@ fn sample(client: &mut Client) -> Result<Sample> {
     Ok(Sample { at, topics, ends, bytes, groups })
 }
 
-/// Computes each topic's rates, sorted with the busiest first. Writes count from `before`, and reads from `oldest`.
+/// Computes each topic's rates, busiest first. Write rates are measured since `before`, and read rates since `oldest`.
 fn rows<'a>(oldest: &Sample, before: &Sample, now: &'a Sample) -> Vec<Row<'a>> {
     let since = |then: &Sample| now.at.saturating_sub(then.at).as_secs_f64().max(0.001);
     let seconds = since(before);

@@ -99,7 +99,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
 
 const READABLE: &str = "is there";
 
-/// Says what has become of the record at an offset.
+/// Describes whether the record at an offset still exists, as a phrase that follows "the record".
 fn fate(client: &mut Client, topic: &Topic, index: i32, offset: i64) -> Result<String> {
     let wanted = by_topic([(&*topic.name, index)]);
     let mut look_up =

@@ -3,7 +3,7 @@
 //!
 //! - It is open without a login only if no listener of the broker authenticates its clients.
 //! - It cannot check client certificates, so it never uses a listener that requires one. If such a listener exists, the
-//!   console needs a SASL listener other than the inter-broker one, which may be on a private network.
+//!   console needs a SASL listener. The inter-broker listener does not count, because it may be on a private network.
 //! - With OpenID Connect, it prefers a listener that accepts the tokens of a provider.
 //!
 //! The choice is made for each request, since `ssl.client.auth` can change while the node runs.

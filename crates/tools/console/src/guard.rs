@@ -28,7 +28,7 @@ pub fn host(request: &Parts) -> &str {
     header.or(request.uri.authority().map(|authority| authority.as_str())).unwrap_or_default()
 }
 
-/// The extension of a request that has arrived over TLS.
+/// A request extension that marks a request as having arrived over TLS.
 #[derive(Clone, Copy)]
 pub struct Encrypted;
 

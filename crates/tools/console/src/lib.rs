@@ -169,8 +169,8 @@ pub struct Console {
     guard: Guard,
     sessions: Sessions,
     trends: Trends,
-    /// Held during a redrive of dead letters. Two at once, as after a double click, would put the same letters back
-    /// twice.
+    /// Held during a redrive of dead letters. Two concurrent redrives, for example after a double click, would put the
+    /// same letters back twice.
     redriving: Mutex<()>,
     page_permits: Pool,
     login_permits: Pool,

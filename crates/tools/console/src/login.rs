@@ -1,5 +1,5 @@
 //! Logging in and out. A login succeeds if the node accepts a Kafka client with the visitor's name and password, or
-//! with the token that the visitor has got from the OpenID provider.
+//! with the token that the visitor obtained from the OpenID provider.
 
 use std::sync::Arc;
 

@@ -75,19 +75,19 @@ pub trait LocalNode: Send + Sync {
     fn registry(&self, listener: &Endpoint, address: IpAddr, principal: Principal) -> Box<dyn LocalRegistry>;
 }
 
-/// The node's schema registry, as one principal may see it.
+/// The node's schema registry, restricted to the rights of one principal.
 pub trait LocalRegistry {
     /// Answers a request of the REST API. Returns `None` if another registry is the leader and must handle it.
     fn ask(&self, request: Request) -> Pending<'_, Option<Response>>;
 
-    /// Returns the schemas that are loaded. With `is_current`, it first waits for all that were registered before this
-    /// call.
+    /// Returns the schemas that are loaded. With `is_current`, first waits until every schema that was registered
+    /// before this call is loaded.
     fn schemas(&self, is_current: bool) -> Pending<'_, Box<dyn LocalSchemas>>;
 }
 
 /// The registry's schemas at one moment.
 pub trait LocalSchemas {
-    /// Returns the version that a record of `topic` names; `None` if it is unknown or may not be read.
+    /// Returns the schema version that a record of `topic` refers to; `None` if it is unknown or may not be read.
     fn of_record(&self, topic: &str, part: Part, identifier: Identifier) -> Option<ParsedVersion>;
 
     /// Parses the version that `find` chooses.

@@ -14,8 +14,8 @@ pub(crate) use chronik_admin::text::quoted;
 
 /// The shortest time between two reloads of a page's self-refreshing part (see [`live`]).
 const RELOAD_MIN: Duration = Duration::from_secs(5);
-/// Between reloads, that part waits at least this many times as long as it took to render, so that an open page costs
-/// little.
+/// The reload interval is at least this many times the page's rendering time, so that an open page puts little load on
+/// the node.
 const RELOAD_FACTOR: u32 = 20;
 
 /// Formats a byte count as the commands do, such as `1.5 GiB`.

@@ -68,7 +68,7 @@ impl Session {
     /// Returns the principal that a login with the session's credentials gets on `listener`.
     ///
     /// With PLAIN and SCRAM it is the user's name, since the console never logs in with a delegation token. With
-    /// OAUTHBEARER the session's current token names the user and the groups. With Kerberos, the listener's rules map
+    /// OAUTHBEARER the user and the groups come from the current token. With Kerberos, the listener's rules map
     /// the name in the ticket, which may be spelled differently from the name that the visitor typed.
     pub(crate) fn principal(&self, listener: &ListenerSecurity) -> Option<Principal> {
         match self.mechanism {
@@ -134,7 +134,7 @@ impl Sessions {
         }
     }
 
-    /// Starts a session, and returns the cookie that names it.
+    /// Starts a session, and returns the cookie with its id.
     pub(crate) fn begin(&self, session: Session) -> String {
         let id = Arc::clone(&session.id);
         let mut by_id = self.by_id.lock();

@@ -12,8 +12,8 @@ use super::visit::{Visit, link};
 /// The prefix of the URL parameters of the table of defaults.
 const DEFAULTS: &str = "defaults-";
 
-/// Renders the settings, those that are not defaults first. With a `topic`, each has a link that changes it.
-/// `None` stands for settings that the visitor may not see.
+/// Renders the overridden settings, and then the defaults. With a `topic`, each setting has a link that changes it.
+/// `settings` is `None` if the visitor may not see them.
 pub(crate) fn section(visit: &Visit, settings: Option<&[Setting]>, topic: Option<&str>) -> Markup {
     let Some(settings) = settings else {
         return html! { section { h2 { "Settings" } p.quiet { "You are not authorized to see the settings." } } };

@@ -170,7 +170,7 @@ impl<'a, T> Table<'a, T> {
         self
     }
 
-    /// Moves a column behind all others.
+    /// Moves a column to the end.
     pub(crate) fn last(mut self, heading: &str) -> Self {
         let column = self.page.position(heading);
         self.page.columns[column..].rotate_left(1);
@@ -190,7 +190,7 @@ impl<'a, T> Table<'a, T> {
     }
 
     /// Filters and sorts the rows, and keeps those of the requested page. `default_sort`, such as `-lag`, is the order
-    /// for a URL that names none. Equal rows keep the order in which they are given.
+    /// if the URL specifies none. Equal rows keep the order in which they are given.
     pub(crate) fn page(mut self, default_sort: &'static str) -> TablePage<'a> {
         self.page.default_sort = default_sort;
         self.page.select();

@@ -43,7 +43,7 @@ pub(crate) struct Visit {
     method: Method,
     /// The request's path and query.
     pub here: String,
-    /// The scheme, host and port that the browser uses. A proxy names the scheme in `X-Forwarded-Proto`.
+    /// The scheme, host and port that the browser uses. Behind a proxy, the scheme comes from `X-Forwarded-Proto`.
     pub origin: String,
     /// The value of the cookie of a login in progress at the OpenID provider.
     pub pending_login: Option<String>,

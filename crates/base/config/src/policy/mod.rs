@@ -122,10 +122,10 @@ impl TopicPolicy {
         Ok(policy)
     }
 
-    /// Judges a change that `principal`, such as `User:alice`, asks for. `layers` has the defaults of settings.
+    /// Checks a change requested by `principal`, such as `User:alice`. `layers` supplies the defaults of settings.
     ///
     /// # Errors
-    /// A sentence that names the first rule that the change breaks.
+    /// The change breaks a rule. The message describes the first violation.
     pub fn check(
         &self,
         topic: &str,
@@ -255,7 +255,7 @@ impl Condition {
         Ok(Condition { text: text.to_owned(), subject, test })
     }
 
-    /// Returns the setting that the condition bounds from above, and the most that it allows.
+    /// If the condition puts an upper bound on a setting, returns the setting's name and that bound.
     fn upper_bound(&self) -> Option<(&'static str, u64)> {
         let Subject::Setting(key) = self.subject else { return None };
         let most = match &self.test {

@@ -1,7 +1,7 @@
 //! Keeps a topic's other settings from defeating a rule that bounds its retention.
 //!
-//! A setting that delays deletion may be as high as the rule's bound, or as its default if that is more. So a topic
-//! that sets none of them is never refused, unless it is a schedule.
+//! A setting that delays deletion is limited to the rule's bound or its own default, whichever is higher. So a topic
+//! with default settings is always accepted. The exception is a schedule, because its default delay is too long.
 
 use super::{Condition, TopicChange, TopicPolicy, in_force};
 use crate::synonyms::effective;
@@ -31,7 +31,7 @@ const DELAY_MS_MAX: u64 = 3_600_000;
 pub struct RetentionBounds {
     pub ms: Option<u64>,
     pub bytes: Option<u64>,
-    /// The time for two of the table's commits, which `ms` includes.
+    /// A grace period of two commit intervals of the table. It is included in `ms`.
     pub grace_ms: u64,
 }
 

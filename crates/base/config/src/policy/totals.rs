@@ -19,7 +19,7 @@ pub struct Footprint {
     pub retention_bytes: Option<u64>,
 }
 
-/// The sums of the rules, during one request.
+/// A per-request cache of each rule's sums.
 #[derive(Debug, Default)]
 pub struct Totals {
     /// The sums that have been computed so far, by the index of their rule.
@@ -42,7 +42,7 @@ struct Sum {
 }
 
 impl Footprint {
-    /// Returns the footprint with the `retention.bytes` that a topic with these overrides works with.
+    /// Returns the footprint with `retention_bytes` set to the effective value under these overrides.
     #[must_use]
     pub fn with_settings(self, overrides: &dyn Lookup, layers: &Layers<'_>) -> Footprint {
         Footprint {
@@ -89,7 +89,7 @@ impl Total {
         }
     }
 
-    /// Says how a sum exceeds the bound, if it does. `topic` is the one that has changed.
+    /// Returns the error text if `sum` exceeds the bound. `topic` is the new footprint of the changed topic.
     fn excess(self, sum: Sum, topic: Footprint) -> Option<String> {
         match self {
             Total::Partitions(most) => (sum.partitions > most.into()).then(|| {
@@ -128,9 +128,9 @@ impl TopicPolicy {
         self.rules.iter().any(|rule| !rule.totals.is_empty() && rule.selects(topic))
     }
 
-    /// Returns a predicate that tells whether a topic falls under a rule whose `total.retention.bytes` is used up by
-    /// the `kept` topics. Kept topics without a limit add nothing to the sum, because they predate the rule. `kept` is
-    /// read only if some rule has such a total.
+    /// Returns a predicate on topic names: true if a rule selects the topic, and the `kept` topics have used up that
+    /// rule's `total.retention.bytes`. Kept topics without a size limit are not counted, because they predate the rule.
+    /// `kept` is iterated only if some rule has a `total.retention.bytes`.
     pub fn used_up_by(&self, kept: impl Iterator<Item = (String, Footprint)>) -> impl Fn(&str) -> bool {
         let mut sums: Vec<_> =
             self.rules.iter().filter_map(|rule| Some((rule, rule.total_bytes()?, Sum::default()))).collect();
@@ -150,7 +150,7 @@ impl Totals {
     /// names, `footprints` returns the current footprints of the matching topics. It is called at most once per rule.
     ///
     /// # Errors
-    /// A sentence that names the first rule whose sum the change raises beyond its bound.
+    /// The change raises a sum beyond a rule's bound. The message describes the first violation.
     pub fn check(
         &mut self,
         policy: &TopicPolicy,

@@ -1,4 +1,4 @@
-//! Keys of mirrors. `NAME` stands for the name of a mirror.
+//! Keys of mirrors, which copy topics from another cluster. `NAME` is a placeholder for the name of a mirror.
 
 use super::rows::*;
 

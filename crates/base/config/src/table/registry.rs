@@ -1,4 +1,4 @@
-//! Keys of the schema registry. Kafka has none of them, so a topic's are described only if they are set.
+//! Keys of the schema registry. Kafka has none of them, so DescribeConfigs lists the topic keys only if they are set.
 
 use super::rows::*;
 

@@ -1,4 +1,4 @@
-//! Keys of schedules.
+//! Keys of schedules: topics that hold each record until it is due, and then append it to a target topic.
 
 use super::rows::*;
 

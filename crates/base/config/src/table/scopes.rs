@@ -1,4 +1,4 @@
-//! Keys of one group, and one client metrics subscription.
+//! Per-group keys, and the keys of a client metrics subscription.
 
 use super::rows::*;
 

@@ -1,4 +1,4 @@
-//! Keys of topics as Iceberg tables.
+//! Keys for storing topics as Iceberg tables.
 
 use super::rows::*;
 

@@ -64,7 +64,7 @@ pub struct LayoutConfig {
     pub compression: bool,
     /// `rsm.config.compression.heuristic.enabled`.
     pub compression_heuristic: bool,
-    /// Set if `rsm.config.encryption.enabled` is.
+    /// `None` unless `rsm.config.encryption.enabled` is true.
     pub encryption: Option<EncryptionConfig>,
     pub custom_fields: CustomFields,
     /// `remote.log.metadata.custom.metadata.max.bytes`.
@@ -173,13 +173,13 @@ impl Default for LayoutConfig {
     }
 }
 
-/// Whether the file switches tiered storage on. A controller needs nothing else.
+/// Whether the file switches tiered storage on. This is all that a controller needs to know about it.
 pub(super) fn is_enabled(file: &dyn Lookup) -> bool {
     let read = FileReader(file);
     read.flag(ENABLE) == Ok(true) || matches!(read.some_text(URL), Ok(Some(_)))
 }
 
-/// Whether `name` is the key of a file with an RSA key. The table cannot hold it, since it contains the pair's id.
+/// Whether `name` is a setting for an RSA key file. Such names contain the pair's id, so they are not in the key table.
 pub(super) fn is_key_file(name: &str) -> bool {
     name.starts_with(KEY_PAIRS) && (name.ends_with(".public.key.file") || name.ends_with(".private.key.file"))
 }
@@ -233,7 +233,7 @@ fn required(read: &FileReader<'_>, name: &'static str) -> Result<Arc<str>, Confi
     read.some_text(name)?.ok_or_else(|| missing(name))
 }
 
-/// Refuses any value but the default of a key, which would ask for `what`.
+/// Fails if the key has a non-default value. `what` describes the unsupported feature in the error.
 fn require_default(read: &FileReader<'_>, name: &'static str, what: &'static str) -> Result<(), ConfigError> {
     match read.text(name)? {
         Some(value) if Some(&value) != FileReader(&super::NoOverrides).text(name)?.as_ref() => {

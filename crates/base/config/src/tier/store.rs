@@ -23,7 +23,7 @@ const AZURE_KEY: &str = "rsm.config.storage.azure.account.key";
 const AZURE_SAS_TOKEN: &str = "rsm.config.storage.azure.sas.token";
 const AZURE_CONNECTION_STRING: &str = "rsm.config.storage.azure.connection.string";
 
-/// An object store, and how to log in to it. `Display` names it without any secret.
+/// An object store and its credentials. `Display` prints only the store's URL, without any secret.
 #[derive(Clone, Debug, PartialEq)]
 pub enum StoreConfig {
     S3(S3Config),
@@ -92,7 +92,7 @@ pub enum AwsCredentials {
     Anonymous,
 }
 
-/// A link of AWS's default chain of credential providers.
+/// One of the providers in AWS's default credential chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AwsSource {
     Environment,

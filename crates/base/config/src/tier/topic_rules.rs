@@ -32,8 +32,8 @@ impl Topic<'_> {
     }
 }
 
-/// Returns the rules that a topic with these overrides violates. Whether it may also be compacted depends on the
-/// cluster, so the controller decides that.
+/// Returns the rules that a topic with these overrides violates. Whether a tiered topic may also be compacted depends
+/// on the cluster, so the controller checks that separately.
 pub(crate) fn violations(overrides: &dyn Lookup, layers: &Layers<'_>) -> Vec<ConfigError> {
     let topic = Topic(overrides, layers);
     let mut found = Vec::new();

@@ -1,4 +1,4 @@
-//! Tells file systems apart, and syncs a whole one with a single call.
+//! Detects the type of a file system, and syncs a whole file system with `syncfs`.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -22,8 +22,8 @@ const SYNCFS_REPORTS_ERRORS: (u32, u32) = (5, 8);
 pub struct FileSystem {
     /// Opened before the first write, because the kernel does not report failures from before the open.
     dir: fs::File,
-    /// Whether the disk's cache must be flushed again after `syncfs`. Without a journal, ext4 flushes it before it has
-    /// written the last inodes, so a power failure could take back the new lengths of files.
+    /// Whether the disk's cache must be flushed again after `syncfs`. Without a journal, ext4 flushes the cache before
+    /// writing the last inodes, so a power failure could lose the new lengths of files.
     needs_flush: bool,
 }
 

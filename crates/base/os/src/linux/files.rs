@@ -15,11 +15,11 @@ use crate::portable;
 /// The size of the buffer for reading a directory.
 const LISTING_BYTES: usize = 16 << 10;
 
-/// Opens something without updating its access time, if this user may. Otherwise a start would dirty three inodes for
-/// each log that it reads.
+/// Calls `open` with `O_NOATIME`, and again without it if that is not permitted. `open` must add the given flags to its
+/// own. Access time updates would dirty three inodes for each log that is read at startup.
 ///
 /// # Errors
-/// Those of `open`, which must add the flags that it is given to its own.
+/// `open` fails.
 pub fn without_atime<T>(open: impl Fn(OFlags) -> io::Result<T>) -> io::Result<T> {
     match open(OFlags::NOATIME) {
         Err(error) if Errno::from_io_error(&error) == Some(Errno::PERM) => open(OFlags::empty()),
@@ -57,7 +57,7 @@ pub fn allocate(file: &File, len: u64) -> io::Result<()> {
 /// Renames `from` to `to` atomically. The replaced file takes the name `from` if possible, and is deleted otherwise.
 ///
 /// # Errors
-/// Those of [`std::fs::rename`].
+/// The same as [`std::fs::rename`].
 pub fn exchange(from: &Path, to: &Path) -> io::Result<()> {
     match rustix::fs::renameat_with(CWD, from, CWD, to, RenameFlags::EXCHANGE) {
         // There is nothing to replace, or the file system cannot exchange.

@@ -21,8 +21,8 @@ pub fn is_cached(file: BorrowedFd<'_>, at: u64, len: u64) -> bool {
     let counted = if last / PAGE - at / PAGE < 2 { None } else { count(file, at, len) };
     // A page that is still being read counts as cached, so the last one is probed in any case.
     let holds_first = match counted {
-        // Probe if the pages were not counted. A count of 0 proves nothing either: file systems that pass reads on to
-        // another file, such as overlayfs, always report it.
+        // Probe if the pages were not counted. Also probe if the count is 0, because stacked file systems such as
+        // overlayfs always report 0.
         None | Some((0, _)) => (at..last / PAGE * PAGE).step_by(PROBE_STEP).all(|at| probe(file, at)),
         Some((pages, page_bytes)) => pages > last / page_bytes - at / page_bytes,
     };

@@ -22,7 +22,7 @@ pub fn set_thread_nice(nice: i32) {
     let _ = rustix::process::setpriority_process(None, nice);
 }
 
-/// Returns what the process `pid` uses, or this process.
+/// Returns the resource usage of the process `pid`, or of this process if `pid` is `None`.
 pub fn process_usage(pid: Option<Pid>) -> ProcessUsage {
     let folder = pid.map_or_else(|| "/proc/self".to_owned(), |pid| format!("/proc/{pid}"));
     let read = |path: &str| fs::read_to_string(path).unwrap_or_default();

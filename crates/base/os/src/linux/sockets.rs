@@ -12,7 +12,7 @@ use crate::{TcpInfo, portable};
 /// Since Linux 5.14: the socket option that tells which buffers have a fixed size, and its flag for the send buffer.
 const SO_BUF_LOCK: c_int = 72;
 const SOCK_SNDBUF_LOCK: u32 = 1;
-/// The socket options for the least retransmission timeout and the longest acknowledgement delay. They exist since
+/// The socket options for the minimum retransmission timeout and the maximum acknowledgement delay. They exist since
 /// Linux 6.15.
 const TCP_RTO_MIN_US: c_int = 45;
 const TCP_DELACK_MAX_US: c_int = 46;
@@ -20,7 +20,7 @@ const TCP_DELACK_MAX_US: c_int = 46;
 /// Sends up to `len` bytes of `file` from the position `at`. Returns their number, which is 0 at the end of the file.
 ///
 /// # Errors
-/// `WouldBlock` if the socket takes nothing; the socket or the disk has failed.
+/// `WouldBlock` if the socket is full. Any other error means that the socket or the disk has failed.
 pub fn send_file(socket: BorrowedFd<'_>, file: BorrowedFd<'_>, at: u64, len: usize) -> io::Result<usize> {
     match rustix::fs::sendfile(socket, file, Some(&mut { at }), len) {
         Err(Errno::INVAL | Errno::NOSYS) => portable::send_file(socket, file, at, len),
@@ -36,7 +36,7 @@ pub fn send_flags(more_follows: bool) -> c_int {
 /// Breaks a TCP connection whose sent bytes stay unacknowledged for `timeout` (`TCP_USER_TIMEOUT`).
 ///
 /// # Errors
-/// `socket` is no TCP socket.
+/// `socket` is not a TCP socket.
 pub fn set_unacknowledged_timeout(socket: BorrowedFd<'_>, timeout: Duration) -> io::Result<()> {
     set_option(
         socket,
@@ -46,12 +46,12 @@ pub fn set_unacknowledged_timeout(socket: BorrowedFd<'_>, timeout: Duration) -> 
     )
 }
 
-/// Wakes the socket's reader only when `bytes` have arrived (`SO_RCVLOWAT`). Returns false if nothing has changed.
+/// Wakes the socket's reader only when `bytes` have arrived (`SO_RCVLOWAT`). Returns whether the option was set.
 pub fn set_receive_low_water(socket: BorrowedFd<'_>, bytes: c_int) -> bool {
     set_option(socket, libc::SOL_SOCKET, libc::SO_RCVLOWAT, bytes).is_ok()
 }
 
-/// Reads `TCP_INFO`. Returns `None` if this is no TCP socket, or no round trip has been measured.
+/// Reads `TCP_INFO`. Returns `None` if this is not a TCP socket, or no round trip has been measured.
 pub fn tcp_info(socket: BorrowedFd<'_>) -> Option<TcpInfo> {
     // The C libraries declare different parts of `struct tcp_info`, so its fields are found by their positions.
     const SND_MSS: usize = 4;
@@ -76,7 +76,7 @@ pub fn tcp_info(socket: BorrowedFd<'_>) -> Option<TcpInfo> {
     })
 }
 
-/// Limits the bytes that the socket takes before it can send them (`TCP_NOTSENT_LOWAT`). `None` is the system's limit.
+/// Limits the unsent bytes in the socket's send buffer (`TCP_NOTSENT_LOWAT`). `None` restores the system's limit.
 pub fn limit_unsent(socket: BorrowedFd<'_>, bytes: Option<u32>) {
     let _ = set_option(socket, libc::IPPROTO_TCP, libc::TCP_NOTSENT_LOWAT, bytes.unwrap_or(0).cast_signed());
 }
@@ -102,8 +102,8 @@ pub fn limit_acknowledgement_delay(socket: BorrowedFd<'_>, delay: Duration) {
     set_timer(socket, TCP_DELACK_MAX_US, delay);
 }
 
-/// Lowers the least retransmission timeout to about `timeout`, if the kernel can, and does not double it at first
-/// while few packets are in flight.
+/// Lowers the minimum retransmission timeout to about `timeout`, if the kernel supports that. Also disables exponential
+/// backoff for the first retransmissions while few packets are in flight.
 pub fn retransmit_sooner(socket: BorrowedFd<'_>, timeout: Duration) {
     set_timer(socket, TCP_RTO_MIN_US, timeout);
     let _ = set_option(socket, libc::IPPROTO_TCP, libc::TCP_THIN_LINEAR_TIMEOUTS, 1);

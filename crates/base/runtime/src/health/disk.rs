@@ -13,7 +13,7 @@ use super::Assessment;
 const PEER_FACTOR: u32 = 4;
 /// A sync that takes this many failure timeouts counts as hung, regardless of the other brokers.
 const HANG_TIMEOUTS: u32 = 10;
-/// For how many failure timeouts a directory must be quick to recover: the first time, and at most.
+/// How long a degraded directory must stay fast before it recovers, in failure timeouts: initially, and at most.
 const RECOVERY_TIMEOUTS: (u32, u32) = (2, 128);
 /// A fault counts as a relapse if it follows the last recovery within this many times the recovery time.
 const RELAPSE_FACTOR: u32 = 10;
@@ -68,9 +68,9 @@ impl DiskMonitor {
         }
     }
 
-    /// Takes one measurement, `step` after the last. `latency` is the duration of the last probe, or the age of the
-    /// running one if that is more. `own_delay` is the part that the broker's own queue explains: a busy disk is not
-    /// a broken one. `assessment` is the controller's, if there is a current one.
+    /// Records a measurement taken `step` after the previous one. `latency` is the duration of the last probe, or the
+    /// age of the running probe if that is longer. `own_delay`, the part caused by the broker's own I/O queue, is
+    /// subtracted, because a busy disk is not faulty. `assessment` is the controller's current one, if any.
     pub fn observe(
         &mut self,
         step: Duration,

@@ -31,7 +31,7 @@ pub struct Assessment {
 pub struct Reports(SortedMap<NodeId, (Report, Duration)>);
 
 impl Reports {
-    /// Takes a broker's report, which counts until `expires`.
+    /// Stores a broker's report, which is valid until `expires`.
     pub fn insert(&mut self, broker: NodeId, report: Report, expires: Duration) {
         self.0.insert(broker, (report, expires));
     }
@@ -55,8 +55,8 @@ impl Reports {
             }
         }
         let count = |id: &NodeId| accusers.get(id).map_or(0, Vec::len);
-        // A broker is unreachable if at least half of all brokers report it, and more report it than one of its
-        // reporters. The second condition blames nobody when the network splits evenly.
+        // A broker is unreachable if at least half of all brokers accuse it, and one of its accusers is accused by
+        // fewer brokers. The second condition ensures that nobody is blamed when the network splits evenly.
         let is_unreachable = |id: &NodeId| {
             count(id) * 2 >= self.0.len()
                 && accusers.get(id).is_some_and(|all| all.iter().any(|accuser| count(accuser) < all.len()))

@@ -31,7 +31,7 @@ use crate::storage::{self, Storage};
 
 /// With less free space than this, startup first removes the logs that are marked as deleted.
 const ROOM_BYTES_MIN: u64 = 1 << 30;
-/// If there are at most this many deleted logs, startup removes them even if there is enough free space.
+/// If there are at most this many deleted logs, startup removes them regardless of the free space.
 const REMOVED_AT_START_MAX: usize = 32;
 
 /// The result of scanning the directories.
@@ -80,8 +80,8 @@ pub(super) fn scan(storage: Storage, broker_dirs: usize, reserve_bytes: u64) -> 
         found.files.iter().for_each(|name| markers.add_file(at, name));
         let mut unrecovered = 0;
         let mut entries = Vec::new();
-        // Trust the directory's claim that the killed run lost nothing. If a log did lose records, opening it detects
-        // the damage.
+        // After a kill, the directory records an epoch if it lost no data. Trust that record: if a log did lose
+        // records, opening the log detects the damage.
         let killed_in = if found.clean { None } else { opened.log_dir.bounds().lossless_epoch() };
         clean_epochs.push(found.broker_epoch);
         epochs.push(found.broker_epoch.or(killed_in));

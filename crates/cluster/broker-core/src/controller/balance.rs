@@ -9,7 +9,7 @@ use chronik_types::acl::{Operation, ResourceType};
 use crate::calls::Handlers;
 use crate::cluster::{Cluster, ControllerRequest};
 
-/// Adds the handlers of these calls.
+/// Registers the handlers of the load and balancing calls.
 pub fn add_handlers(cluster: &Arc<Cluster>, handlers: &mut Handlers) {
     handlers.add(cluster, |cluster, _, call: ReportLoad| async move { call.decide(cluster).await.result });
     handlers.add(cluster, |cluster, _, call: ReportVolumes| async move { call.decide(cluster).await.result });

@@ -118,7 +118,7 @@ fn duration(ms: i32) -> Duration {
 /// not from the broker's current registration.
 fn compare_clocks(cluster: &Cluster, request: &BrokerHeartbeatRequest) -> Option<Median> {
     let image = cluster.image();
-    // The clock of a heartbeat that will be refused must not count.
+    // Ignore the clock of a heartbeat with a stale epoch, which is going to be refused.
     let broker = image.state.broker(request.broker_id);
     if request.clock_ms <= 0 || broker.is_none_or(|broker| broker.epoch != request.broker_epoch) {
         return None;

@@ -54,7 +54,7 @@ fn asks_for_metadata(request: &DescribeQuorumRequest) -> bool {
     }
 }
 
-/// Fails every partition of a request that names anything but the metadata partition alone.
+/// Answers every partition of the request with `UNKNOWN_TOPIC_OR_PARTITION`.
 fn unknown(request: DescribeQuorumRequest) -> Vec<TopicData> {
     let partitions = |topic: &AskedTopic| {
         let indexes = topic.partitions.iter().map(|partition| partition.partition_index);

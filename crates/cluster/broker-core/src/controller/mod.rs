@@ -27,7 +27,7 @@ pub fn outcome<T>(result: &Result<T, CommandError>) -> (ErrorCode, Option<Name>)
     }
 }
 
-/// Returns a command's answer, or the code of its refusal or of the failure to decide it.
+/// Flattens the result of a controller command into its answer or an error code.
 ///
 /// # Errors
 /// The controller refused the command, or could not decide it.

@@ -12,7 +12,7 @@ use super::stored_state::alter;
 use crate::calls::Handlers;
 use crate::cluster::{Cluster, ControllerRequest};
 
-/// Adds the handlers of these calls.
+/// Registers the handlers of the quorum recovery calls.
 pub fn add_handlers(cluster: &Arc<Cluster>, handlers: &mut Handlers) {
     handlers
         .add(cluster, |cluster, _, DescribeRecovery {}| async move { Ok(describe(&cluster.image().state)) });

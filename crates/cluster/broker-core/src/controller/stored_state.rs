@@ -17,7 +17,7 @@ use chronik_types::{ErrorCode, ProducerId, SortedMap, SortedSet};
 use crate::calls::{Caller, Handlers};
 use crate::cluster::Cluster;
 
-/// Adds the handlers of these calls.
+/// Registers the handlers of the calls for stored state.
 pub fn add_handlers(cluster: &Arc<Cluster>, handlers: &mut Handlers) {
     handlers.add(cluster, |cluster, caller, DescribeTopicState { topics }| async move {
         let state = &cluster.image().state;
@@ -64,8 +64,8 @@ async fn create_restored_topic(
     call: CreateRestoredTopic,
 ) -> Result<(), Refusal> {
     let CreateRestoredTopic { topic, partitions, replication_factor, mut settings, table_origin } = call;
-    // Accept only topics with a table. Such a topic cannot be a schedule, and creating a schedule needs the
-    // authorization of its target topic, which only CreateTopics performs.
+    // Accept only topics with a table, which rules out schedules. A schedule must go through CreateTopics, because only
+    // that request checks the authorization for the schedule's target topic.
     if TableMode::of(&settings).is_none() {
         return Err(Refusal::new(
             ErrorCode::InvalidRequest,

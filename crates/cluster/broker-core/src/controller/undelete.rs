@@ -19,7 +19,7 @@ const INTERVAL: Duration = Duration::from_millis(500);
 /// Decoding more kept topics than this takes milliseconds, so the thread's other tasks are moved elsewhere first.
 const CHEAP_TOPICS_MAX: usize = 500;
 
-/// Adds the handlers of these calls.
+/// Registers the handlers of the undelete calls.
 pub fn add_handlers(cluster: &Arc<Cluster>, handlers: &mut Handlers) {
     handlers.add(cluster, |cluster, caller, ListDeletedTopics { topic }| async move {
         let here = Arc::clone(&cluster);

@@ -25,7 +25,7 @@ use crate::cluster::{Cluster, ControllerRequest};
 /// How long a login waits for the controller to store its groups.
 const UPDATE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Adds the handlers of these calls.
+/// Registers the handlers of the calls for user groups.
 pub fn add_handlers(cluster: &Arc<Cluster>, handlers: &mut Handlers) {
     handlers.add(cluster, |cluster, _, DescribeUserGroups {}| async move {
         let image = cluster.image();
@@ -83,8 +83,8 @@ impl Cluster {
         let stored = image.state.groups_of(&principal.name).filter(|stored| stored.claim.is_some());
         let is_due = match stored {
             Some(stored) => stored.is_outdated_by(claim),
-            // No groups are stored yet, but the user may own something all the same: someone else may have named the
-            // user as its owner, or it may predate the groups in tokens.
+            // No groups are stored yet, but the user may still own something: it may have been created by another user
+            // on this user's behalf, or before groups were read from tokens.
             None => image.state.is_owner(&principal.to_string()),
         };
         if !is_due {

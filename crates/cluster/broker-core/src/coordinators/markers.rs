@@ -99,8 +99,8 @@ fn attempt(coordinators: &Arc<Coordinators>, led: &Led, ending: TransactionResul
     })
 }
 
-/// Succeeds if a partition needs no retry, because it has the marker or has seen a later epoch. A partition that its
-/// leader does not know is retried, because the leader may not have learned of it yet.
+/// Succeeds if a partition needs no retry, because it has the marker or has seen a later epoch. An unknown partition is
+/// an error and is retried, because its leader may not have learned of it yet.
 fn check_done(code: ErrorCode) -> Result<(), Error> {
     match code {
         ErrorCode::InvalidProducerEpoch | ErrorCode::TransactionCoordinatorFenced => Ok(()),
@@ -159,9 +159,9 @@ fn append(
 ) -> Result<Option<Arc<Wait>>, ErrorCode> {
     let partition =
         coordinators.replicas.led_partition(&coordinators.cluster.image(), &at.topic, at.partition)?;
-    // In a read-only topic, a coordinator's marker would take an offset that belongs to the other cluster. Only a
-    // restore, which sends a negative coordinator epoch, may end transactions there. The exception is a topic that used
-    // to be writable, and still has open transactions from that time.
+    // Skip a coordinator's marker in a read-only topic, where it would take an offset that belongs to the source
+    // cluster. There are two exceptions, both for topics that are being restored: the restore's own markers, which
+    // have a negative coordinator epoch, and a marker for a transaction that is still open in the log.
     let is_open = || {
         let of_producer = |it: ProducerSummary| {
             it.producer_id == ending.producer.id && it.current_txn_start_offset.is_some()

@@ -20,7 +20,7 @@ use chronik_wire::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnRespon
 use super::Coordinators;
 use crate::coordinators::topics::CoordinatorTopic;
 
-/// The minimum backoff before retrying an add. It grows as a quarter of the time waited so far, since the previous
+/// The minimum backoff before retrying an add. The backoff is a quarter of the time waited so far, since the previous
 /// transaction normally completes within milliseconds.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 /// The timeout for a request to a remote coordinator.

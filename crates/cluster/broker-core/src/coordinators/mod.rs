@@ -124,7 +124,7 @@ impl Coordinators {
     /// Returns the shard of a group.
     ///
     /// # Errors
-    /// As for any request to it.
+    /// `NOT_COORDINATOR`, `COORDINATOR_LOAD_IN_PROGRESS`.
     pub fn group_shard(&self, group: &str) -> Result<Arc<Shard<Groups>>, ErrorCode> {
         self.shard_of(group)
     }
@@ -132,7 +132,7 @@ impl Coordinators {
     /// Returns the shard of a transactional id.
     ///
     /// # Errors
-    /// As for any request to it.
+    /// `NOT_COORDINATOR`, `COORDINATOR_LOAD_IN_PROGRESS`.
     pub fn transaction_shard(&self, id: &str) -> Result<Arc<Shard<TransactionShard>>, ErrorCode> {
         self.shard_of(id)
     }

@@ -1,8 +1,8 @@
-//! Tracks the latest connection of each transactional producer on the older protocol.
+//! Tracks the latest connection of each transactional producer that uses the protocol from before KIP-890.
 //!
 //! In that protocol EndTxn does not identify its transaction. A producer that gets no response reconnects and retries,
 //! while TCP may still deliver the first request, which would then end a later transaction. Such a request is
-//! recognized by arriving on an older connection than the producer has used since.
+//! recognized by its connection, which is older than the producer's latest one.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

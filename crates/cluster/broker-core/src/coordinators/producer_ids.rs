@@ -20,8 +20,8 @@ pub(crate) struct ProducerIds {
 }
 
 impl ProducerIds {
-    /// Takes the next id of the current block. Discards a block that starts below `lowest`, the minimum producer id,
-    /// which has been raised since the block was allocated.
+    /// Takes the next id of the current block. Discards the block if it starts below `lowest`, which happens when the
+    /// minimum producer id was raised after the block was allocated.
     fn take(&self, lowest: ProducerId) -> Option<ProducerId> {
         let mut left = self.left.lock();
         left.take_if(|block| block.first < lowest);

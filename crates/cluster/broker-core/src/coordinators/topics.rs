@@ -214,9 +214,9 @@ impl CoordinatorTopics {
         is_loaded.then_some(()).ok_or(ErrorCode::CoordinatorNotAvailable)
     }
 
-    /// Returns the replication factor to create the topic with. Unless set explicitly, it is lowered to the number of
-    /// brokers if the controller will add replicas later (`MaintainInternalTopics`), or in a cluster of one broker and
-    /// one controller.
+    /// Returns the replication factor to create the topic with. The default factor is capped at the number of brokers
+    /// in two cases: the controller will add replicas later (`MaintainInternalTopics`), or the cluster has one broker
+    /// and one controller. A factor that is set in the file is never lowered.
     fn replication_factor(&self, topic: CoordinatorTopic, configured: u16) -> i16 {
         let state = &self.cluster.image().state;
         let voters = self.cluster.quorum.voter_ids();

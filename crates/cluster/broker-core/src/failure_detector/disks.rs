@@ -9,7 +9,7 @@ use chronik_runtime::health::{Assessment, DiskFault, DiskMonitor, DiskThresholds
 
 use crate::replicas::Replicas;
 
-/// For how many ticks a directory is probed after its last sync has begun: the sync may still be running.
+/// For how many ticks a directory is still probed after its last sync began, since that sync may still be running.
 const TICKS_AFTER_USE: u32 = 6;
 
 /// The monitors of all log directories, in the order of [`Replicas::dirs`].

@@ -5,8 +5,8 @@
 //! second). So this node first pings each leader on a separate connection, and a failed ping is recorded in
 //! [`chronik_client::suspects`]. A frozen or partitioned leader never answers, so the wait is limited to [`WAIT_MAX`].
 //!
-//! At most one ping per broker is in flight. Callers that arrive meanwhile share the next one, because a ping only
-//! proves liveness to callers from before it was sent.
+//! At most one ping per broker is in flight. Callers that arrive meanwhile wait for the next ping, because the broker
+//! may have died after answering the current one.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -2,7 +2,7 @@
 //! directory must not already be a known voter.
 //!
 //! A voter that lost its disk has lost its votes and the records it acknowledged. If it came back empty and voted, a
-//! majority could elect a leader that lacks committed records. So a node that would format its directory automatically
+//! majority could elect a leader that misses committed records. So a node that would format its directory automatically
 //! first asks the other voters, and refuses to start if they know it.
 //!
 //! With `controller.quorum.auto.join.enable`, an empty controller needs no `chronik format`. The first node in
@@ -143,7 +143,7 @@ async fn was_in_a_cluster(peers: &Peers, config: &NodeConfig, host: &Arc<str>, p
     is_from_raft.then_some(partition.leader_epoch.0 > 0)
 }
 
-/// Checks that this node's cluster id is not rejected by all configured controllers.
+/// Fails if all configured controllers have rejected this node's cluster id.
 ///
 /// # Errors
 /// They all belong to another cluster, so retrying cannot help.

@@ -36,8 +36,8 @@ impl Lifecycle {
         reports.into_iter().zip(partitions).filter(|(_, it)| is_ready(it)).map(|(report, _)| report).collect()
     }
 
-    /// After a quorum recovery, asks the controller to make this broker a replica of the partitions that await an
-    /// election and have a log here, although the recovered metadata does not list this broker.
+    /// After a quorum recovery, this broker may have logs of partitions whose recovered metadata does not list it. If
+    /// such a partition awaits an election, asks the controller to add this broker as a replica.
     pub(super) async fn claim_unlisted_logs(&self) {
         while self.cluster.image().state.recovery().is_some() {
             let loaded = self.cluster.images.next();

@@ -190,8 +190,8 @@ impl Lifecycle {
             code @ ErrorCode::ClusterAuthorizationFailed => Err(Attempt::Again(format!(
                 "{code}: add this broker's principal to the controllers' super.users"
             ))),
-            // The response does not name the feature. The quorum names it, and halts the node, when it reads the
-            // feature level from the log.
+            // The response does not say which feature is unsupported. The quorum reports that, and halts the node, when
+            // it reads the feature level from the log.
             code @ ErrorCode::UnsupportedVersion => Err(Attempt::Again(format!(
                 "{code}: the cluster has a feature level that this node does not support (`chronik cluster \
                  features` shows the levels), or a compacted topic that needs tiered storage on every broker"
@@ -220,7 +220,7 @@ impl Lifecycle {
         }
     }
 
-    /// Whether this broker has taken over a log directory or an address of the registered one.
+    /// Whether this process is the successor of `registered`: it has one of its log directories or addresses.
     fn succeeds(&self, registered: &Broker) -> bool {
         let has_address = |own: &Endpoint| {
             registered.endpoints.iter().any(|other| other.host == own.host && other.port == own.port)
@@ -467,7 +467,7 @@ impl Lifecycle {
                 }
                 continue;
             }
-            // Once registered, never displace a later process with this id. The two would replace each other for ever.
+            // Once registered, never displace a later process with this id, or the two would keep replacing each other.
             if incarnation.is_some_and(|known| was_registered || known == self.cluster.incarnation) {
                 (accepted_at, was_registered) = (None, true);
                 self.cluster.set_caught_up();

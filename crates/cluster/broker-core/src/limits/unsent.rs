@@ -24,7 +24,7 @@ const BYTES_MAX: usize = 8 << 20;
 /// a lower limit.
 const ALL_BYTES_MAX: usize = 512 << 20;
 const SMALL_BYTES: usize = 64 << 10;
-/// Unsent records may keep 1/n of the open-file cache open, and those of one connection 1/n of that share.
+/// Unsent records may pin `1 / FILES_SHARE` of the open-file cache. One connection gets the same fraction of that.
 const FILES_SHARE: usize = 4;
 
 /// Counts the unsent bytes of all connections of a node.
@@ -124,7 +124,7 @@ impl Drop for CountedFile {
 
 impl Unsent {
     /// Creates the counters of a node whose open-file cache holds `open_files_max` files. Responses may hold at most
-    /// twice `request_bytes_max`, so their limit follows a container's memory limit as that of requests does.
+    /// twice `request_bytes_max`, so that both limits scale with a container's memory limit.
     pub fn new(open_files_max: usize, request_bytes_max: Option<u64>) -> Unsent {
         let bytes_max = request_bytes_max.map(|bytes| (bytes as usize).min(ALL_BYTES_MAX / 2) * 2);
         Unsent(Arc::new(All { bytes_max, files_max: open_files_max / FILES_SHARE, ..All::default() }))

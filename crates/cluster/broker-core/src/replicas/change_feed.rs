@@ -178,8 +178,8 @@ fn append(
 
 /// Returns the metadata offset of the feed's last record, or `None` if there is none.
 ///
-/// A Kafka broker lets clients write to this topic, so records with impossible keys are skipped. A real key is below
-/// `image_end`, because earlier leaders wrote before the change that made this broker the leader.
+/// A Kafka broker lets clients write to this topic, so records with invalid keys are skipped. A valid key is below
+/// `image_end`, because earlier leaders stopped writing before the metadata change that made this broker the leader.
 fn last_key(partition: &Partition, image_end: Offset) -> Result<Option<Offset>, FeedError> {
     let epoch = partition.leader_epoch();
     let offsets = partition.offsets_in(epoch).map_err(FeedError::Partition)?;

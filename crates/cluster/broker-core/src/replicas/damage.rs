@@ -50,7 +50,7 @@ pub(crate) fn log_repair(partition: &TopicPartition, repairs: &Repairs) {
 /// may be found again.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Starts tasks that close logs found to be damaged or obstructed at runtime.
+/// Starts tasks that close a log when it turns out to be damaged, or its folder unusable, while the node runs.
 pub(crate) fn watch(replicas: &Arc<Replicas>) {
     for at in 0..replicas.broker_dirs().count() {
         let here = Arc::clone(replicas);
@@ -98,7 +98,7 @@ impl Reconcile {
         self.keep_closed(&partition, &checkpoint, OpenFailure::Obstructed);
     }
 
-    /// Closes a partition without syncing its log, and reports that.
+    /// Closes a partition without syncing its log, and reports the replica's new state to the controller.
     fn keep_closed(&mut self, partition: &Partition, checkpoint: &LogCheckpoint, why: OpenFailure) {
         let id = partition.topic_id;
         let index = partition.name.partition;

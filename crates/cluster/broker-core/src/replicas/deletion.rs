@@ -33,8 +33,8 @@ impl Reconcile {
     /// Renames the folders of all logs queued for deletion, and removes them after the broker's delay
     /// (`LogManager.asyncDelete`). If the node stops first, its next start removes them.
     ///
-    /// On a full disk it may be impossible to record the deletion in the journal. The logs are then removed all the
-    /// same, to make room, but stay queued so that their names are not reused yet.
+    /// On a full disk it may be impossible to record the deletion in the journal. The logs are then removed anyway, to
+    /// make room, but stay queued so that their names are not reused yet.
     pub(super) fn start_deletions(&mut self) {
         let delay_ms = self.plain.topic.file_delete_delay_ms;
         for (at, PendingDeletion { names, bytes }) in std::mem::take(&mut self.pending_deletions) {

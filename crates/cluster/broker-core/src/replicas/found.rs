@@ -79,8 +79,8 @@ pub(crate) enum OpenFailure {
     Obstructed,
     /// The disk is full, or the process has no file descriptors or memory left. Opening is retried.
     NoRoom,
-    /// The log has lost durable records, and must be refetched from other replicas (`damage.rs`). A log that reaches
-    /// this offset can replace it.
+    /// The log has lost durable records, and must be refetched from other replicas (`damage.rs`). Another replica's
+    /// log can replace it if that log reaches the given offset.
     Damaged(Offset),
     /// Like `Damaged`, but the partition has no leader, so this replica stands for election.
     DamagedCandidate(Offset),

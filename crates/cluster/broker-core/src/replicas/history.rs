@@ -1,4 +1,4 @@
-//! The node's recent deletions, from which `chronik why` answers (docs/design/deleting.md).
+//! The history of the node's recent deletions, which the command `chronik why` shows (docs/design/deleting.md).
 //!
 //! Code that deletes something only leaves a note in memory. A background task timestamps the notes, and stores them in
 //! a file in the first log directory. Nothing depends on the file: if it is lost or unreadable, the history starts
@@ -16,8 +16,8 @@ use super::Replicas;
 
 const FILE: &str = "deletions";
 const ENTRIES_MAX: usize = 4096;
-/// A changed history waits one round for every this many entries before it is written, which bounds the bytes written
-/// per second.
+/// A changed history is written after `len / ENTRIES_PER_ROUND` further calls of [`Replicas::keep_history`] (rounds).
+/// A longer history is thus written less often, which bounds the bytes written per second.
 const ENTRIES_PER_ROUND: usize = 256;
 
 /// The history in memory.

@@ -154,8 +154,8 @@ impl Replicas {
         self.reconcile.lock().report_directories();
     }
 
-    /// Closes the logs in which reads found damage, so that they are refetched from other replicas, and those that are
-    /// obstructed.
+    /// Closes the logs in which reads found damage, so that they are refetched from other replicas. Also closes the
+    /// logs whose folder has become unusable.
     pub(crate) fn close_damaged(&self) {
         for dir in self.dirs.iter() {
             let damaged = dir.data.take_damaged();
@@ -192,7 +192,7 @@ impl Replicas {
     /// Returns the local replica of a partition by topic id. Does not check leadership.
     ///
     /// # Errors
-    /// `UNKNOWN_TOPIC_ID`, and those of [`Replicas::led_partition`].
+    /// `UNKNOWN_TOPIC_ID`, and the errors of [`Replicas::led_partition`].
     pub fn led_by_id(
         &self,
         image: &MetadataImage,

@@ -1,7 +1,7 @@
 //! Replicas that are kept offline on purpose, because serving them would lose records.
 //!
 //! - The topic uses tiered storage, and this broker has no object store. As a leader it could serve no remote record,
-//!   and as a follower it could not begin behind them. The log is left as it is.
+//!   and as a follower it could not start its log after the remote records. The log is left as it is.
 //! - The replica's log directory is missing, as when a disk is not mounted. An empty log in its place is safe only
 //!   while another replica leads. Otherwise it would hand out used offsets again, or become the leader and truncate the
 //!   others.
@@ -25,7 +25,7 @@ impl Reconcile {
         self.remote.is_none() && self.settings_of(image, topic).topic.remote_storage
     }
 
-    /// Takes the replica offline if it lacks a store, and lets it be opened again once its topic is not tiered.
+    /// Takes a tiered replica offline if this broker has no object store. Lets it reopen once tiering is switched off.
     pub(super) fn check_tiered(&mut self, image: &MetadataImage, topic: &Topic, index: PartitionIndex) {
         let key = (topic.id, index);
         let is_tiered = self.lacks_store(image, topic);
@@ -66,10 +66,9 @@ impl Reconcile {
         Some(FoundLog::closed(at, topic.id, &checkpoint))
     }
 
-    /// For a replica whose log was not found, returns the id of the directory that should hold it, if this broker has
-    /// no such directory. That is the directory which the controller has on record, or one that the log has moved to
-    /// since. A replica that was reported as unavailable may have been in any directory, so it always counts as
-    /// missing.
+    /// Returns the id of a missing log directory that should hold this replica, whose log was not found. Both the
+    /// directory in the metadata and any directory that the log has moved to since are checked. A replica that was
+    /// reported as unavailable may have been in any directory, so its directory always counts as missing.
     pub(super) fn missing_directory(&self, key: Key, registered: &Registered) -> Option<Uuid> {
         let assigned = registered.directory(self.node);
         let assigned = assigned.filter(|id| *id >= RESERVED_DIRECTORIES || *id == UNAVAILABLE_DIRECTORY);

@@ -1,7 +1,7 @@
 //! Local retention of tiered logs (`local.retention.ms`, `local.retention.bytes`), on leaders and followers alike.
 //!
-//! A segment is deleted only if finished remote segments with this log's leader epochs (its lineage) cover it at that
-//! moment, under the partition's lock. A replica whose catalog of remote segments is not loaded deletes nothing.
+//! A segment is deleted only if it is covered by finished remote segments with this log's leader epochs (its lineage).
+//! That is checked under the partition's lock. A replica deletes nothing until its remote segment catalog is loaded.
 
 use std::sync::Arc;
 

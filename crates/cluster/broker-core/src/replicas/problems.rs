@@ -1,6 +1,5 @@
-//! The problems that only this broker can detect in itself, other than its unserved replicas and the state of its
-//! directories. The commands and the console get them with DescribeStorage. Each problem also has a metric and an alert
-//! rule.
+//! Collects the problems that only this broker can detect, such as stalled followers or a wrong clock. The CLI and the
+//! console fetch them with DescribeStorage. Each problem also has a metric and an alert rule.
 
 use chronik_calls::storage::{BrokerProblem, Problems, UnservedReplica};
 use chronik_replica::lost::Loss;

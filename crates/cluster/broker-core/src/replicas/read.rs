@@ -21,7 +21,7 @@ use chronik_types::{ErrorCode, LeaderEpoch, Offset};
 
 use super::Replicas;
 
-/// How long a read waits for the object store. The download goes on, and a later read finds its result.
+/// How long a read waits for the object store. After that the download continues, and a later read uses its result.
 const REMOTE_WAIT: Duration = Duration::from_secs(2);
 
 /// A request to read from a partition.

@@ -405,7 +405,7 @@ impl Reconcile {
             Ok(log) => log,
             Err(why) => {
                 if claimed.is_none() && why == OpenFailure::NoRoom {
-                    // Count it as unrecovered, because the retry will treat it as a log that was found at startup.
+                    // Count the log as unrecovered, because the retry treats it as one that was found at startup.
                     dir.unrecovered.fetch_add(1, Ordering::AcqRel);
                 }
                 // Remember these failures even if no log was found. A damaged log may have no files left at all.
@@ -580,7 +580,7 @@ impl Reconcile {
         // `load` excludes a dedicated metadata directory, which takes no partitions.
         let good =
             (0..self.load.len()).filter(|&at| !self.dirs[at].data.is_offline() && is_wanted(&self.dirs[at]));
-        // The controller may have assigned the replica before it knew that all directories are cordoned.
+        // Use a cordoned directory as a last resort: the controller may not have known that all are cordoned.
         good.min_by_key(|&at| (self.is_cordoned(at), self.load[at]))
     }
 

@@ -37,7 +37,7 @@ pub(crate) fn readers(cluster: &Arc<Cluster>, remote: &Remote) -> Arc<Readers> {
     Readers::new(remote.bucket.clone(), Arc::clone(&cluster.env), Arc::clone(&cluster.tasks), limits, metrics)
 }
 
-/// Returns the log's lineage and its local start, if it has a remote part.
+/// Returns the log's [`Lineage`] (its leader epochs) and its local start offset, if it has a remote part.
 fn remote_part(log: &Log) -> Option<(Lineage, Offset)> {
     (log.start_offset() < log.local_start_offset()).then(|| (Lineage::of(log), log.local_start_offset()))
 }

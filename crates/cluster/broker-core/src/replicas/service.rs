@@ -1,5 +1,5 @@
-//! The replicas as a service. Gauges that are not updated continuously are computed at scrape time, from the partitions
-//! that have changed since the last scrape.
+//! Implements [`Service`] for [`Replicas`]. Gauges that are not updated continuously are computed at scrape time, from
+//! the partitions that have changed since the last scrape.
 
 use std::sync::Arc;
 
@@ -22,11 +22,11 @@ use crate::calls::Handlers;
 use crate::service::{ImageChange, Service};
 use crate::supervisor::Plan;
 
-/// The most unserved replicas that get a sample of their own.
+/// The maximum number of offline replicas that get their own sample in the metrics.
 const NAMED_UNSERVED_MAX: usize = 1000;
 
-/// The reasons of refused deletions that a change of settings may make obsolete. Such refusals are forgotten after a
-/// change, since each review of a quorum recovery predicts these deletions anew.
+/// The kinds of deletion that depend on settings. When a setting changes, refused deletions of these kinds may be
+/// obsolete, so they are forgotten. Each review of a quorum recovery computes them again.
 const PREDICTED: [Reason; 5] =
     [Reason::RetentionTime, Reason::RetentionSize, Reason::Compaction, Reason::NotTiered, Reason::KeptSize];
 
@@ -94,8 +94,8 @@ impl Replicas {
         load::start(self);
     }
 
-    /// Returns the deletions in users' topics that this node has refused since a quorum recovery. Leaves out those of
-    /// mirrors that have stopped since.
+    /// Returns the deletions in users' topics that this node has refused since a quorum recovery. Omits the deletions
+    /// requested by mirrors that have since stopped.
     pub fn refused_deletions(&self) -> Pending {
         let image = self.cluster.image();
         let is_intended = |Deletion { reason, topic, .. }: &Deletion| match reason {
@@ -113,9 +113,9 @@ impl Replicas {
         pending
     }
 
-    /// Returns the deletions that this broker's logs are heading for: what retention and compaction will remove from
-    /// users' topics, the stray logs of partitions that the metadata lacks, and the kept topics that have expired. Also
-    /// enforces the limits on kept logs now, so that their refused deletions are recorded. Blocks.
+    /// Returns this broker's upcoming deletions: what retention and compaction will remove from users' topics, stray
+    /// logs of unknown partitions, and deleted topics whose undelete period has expired. Also enforces the space limits
+    /// on the logs of deleted topics now, so that any refused deletions are recorded. Blocks.
     fn ask_logs(&self) -> Pending {
         super::kept::enforce(self);
         let now = self.cluster.clocks.date(&*self.cluster.env);

@@ -1,7 +1,7 @@
 //! Decides what becomes of a log that the metadata does not assign to this broker.
 //!
-//! The log is deleted only if the current metadata continues the metadata that the log's directory last reflected.
-//! Otherwise the metadata may be what is out of date, and the log is set aside as a stray log
+//! Each directory records its position in the metadata log. The log is deleted only if the current metadata has passed
+//! that position. Otherwise the metadata itself may be out of date, so the log is set aside as a stray log
 //! (`LogManager.isStrayReplica`). After a quorum recovery, such logs take part in their partitions' elections.
 
 use std::path::PathBuf;
@@ -128,7 +128,7 @@ impl Reconcile {
             .collect()
     }
 
-    /// Makes a stray log the partition's log, unless this broker has another one of it.
+    /// Makes a stray log the partition's log, unless this broker already has a log for that partition.
     fn take_back(&mut self, stray: &FoundStray) {
         let Some(topic) = self.image.as_ref().and_then(|image| image.state.topic(stray.topic_id)) else {
             return;

@@ -149,7 +149,7 @@ impl Replicas {
         !self.unserved.0.lock().is_empty() || self.dirs.iter().any(|dir| dir.data.is_offline())
     }
 
-    /// Returns the replicas that this broker cannot serve, sorted by name. Takes no time while there are none.
+    /// Returns the replicas that this broker cannot serve, sorted by name. Cheap while there are none.
     pub fn unserved(&self) -> Vec<(TopicPartition, Unserved)> {
         let noted = self.unserved.0.lock().clone();
         let mut all = SortedMap::new();

@@ -307,7 +307,7 @@ fn write_voters(disk: &dyn Disk, dir: &Path, bytes: &[u8]) -> Result<(), Storage
 fn refuse_data(disk: &dyn Disk, path: &Path) -> Result<(), StorageError> {
     const OURS: &[&str] = &[".lock", "lost+found", "bootstrap.checkpoint", "meta.properties"];
     let ours = |name: &str| OURS.contains(&name.strip_suffix(".tmp").unwrap_or(name));
-    // Other files are the user's, such as `.gitkeep`, or the cluster id that a start script keeps.
+    // Only directories and files with Kafka-like names count as data. Users may keep other files, such as `.gitkeep`.
     let is_data = |entry: &&Entry| {
         let Entry { name, is_dir, .. } = entry;
         *is_dir

@@ -32,7 +32,7 @@ pub use recover::{RecoverQuorum, rejoin_quorum};
 pub struct Storage {
     /// The cluster that the node belongs to.
     pub cluster_id: String,
-    /// The log directories in the order of the configuration, and that of the metadata log if it is a separate one.
+    /// The log directories in configuration order, followed by the metadata log's directory if it is a separate one.
     pub dirs: Vec<Opened>,
     /// The index in `dirs` of the directory that holds the metadata log.
     pub metadata_dir: usize,
@@ -110,8 +110,8 @@ pub fn open(
     Ok(Storage { cluster_id, dirs, metadata_dir })
 }
 
-/// Checks, before anything is changed, that no log is misplaced or duplicated. Returns the harmless duplicates: the
-/// copies of interrupted moves, which had just been renamed to their log's name.
+/// Checks, before anything is changed, that no log is misplaced or duplicated. Returns the harmless duplicates, left by
+/// a move between directories that was interrupted just after renaming its copy.
 fn check_logs(
     held: &[(LogDir, Option<MetaProperties>)],
     metadata_dir: usize,

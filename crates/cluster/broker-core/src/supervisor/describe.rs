@@ -1,4 +1,4 @@
-//! The call DescribeTasks.
+//! Handles the DescribeTasks call, which lists a broker's background tasks and their problems.
 
 use std::cmp::Reverse;
 use std::sync::Arc;

@@ -46,7 +46,7 @@ const NEVER_PAUSED: &str = "topic";
 /// A kind of task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Kind {
-    /// Its name in logs, metrics and commands, such as `schedule`. Its first word names the service.
+    /// The name in logs, metrics and commands, such as `schedule`. The part before the first `-` is the service's name.
     pub name: &'static str,
     /// The kind of thing that each task works on, such as `topic`. This is also the label in metrics.
     pub subject: &'static str,
@@ -61,7 +61,7 @@ pub struct TaskId {
     pub part: Part,
 }
 
-/// Tells apart the tasks of one subject.
+/// Distinguishes the tasks of one subject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Part {
     Whole,
@@ -70,7 +70,7 @@ pub enum Part {
     Topic(TopicId),
 }
 
-/// One run of a task, which goes on until it fails or is cancelled.
+/// One run of a task, which continues until it fails or is cancelled.
 pub type Run = BoxFuture<'static, Result<Infallible, Problem>>;
 
 /// A background task. The value survives restarts, and requests can look it up with [`Supervisor::task`].

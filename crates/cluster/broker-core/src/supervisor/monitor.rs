@@ -126,7 +126,7 @@ impl Monitor {
         pause
     }
 
-    /// Records a panic, and drops the problems that the run had reported, which the next run might never clear.
+    /// Records a panic. Drops the problems that the run had reported, because the next run might never clear them.
     pub(super) fn note_panic(&self) {
         let mut state = self.state.lock();
         state.problems.retain(|area, _| *area == Monitor::RUN);

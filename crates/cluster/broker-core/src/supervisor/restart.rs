@@ -11,9 +11,9 @@ use chronik_types::ErrorCode;
 
 use super::{Context, Monitor, Run, Supervisor, Task};
 
-/// A panic is likely to recur, and each one is logged, so these pauses grow longer than those after failures.
+/// The backoff after a panic. It grows longer than after a failure, because panics tend to recur and each is logged.
 const PANIC_BACKOFF: Backoff = Backoff::from_millis(100, 60_000);
-/// A run that lasts this long resets that backoff.
+/// A run that lasts this long resets the panic backoff.
 const STABLE_AFTER: Duration = Duration::from_mins(1);
 
 /// A task, and the state that is kept across its restarts.

@@ -11,14 +11,14 @@ use chronik_types::Name;
 
 use super::{Kind, Monitor, PANIC_REPORTED, Part, Problem, Reported, Supervisor, TaskId};
 
-/// The longest suspension of a task that requests start. It can be short, because such a task restarts alone, and its
-/// panics interrupt nobody else.
+/// The longest suspension of a task that is started by client requests. It can be short, because such a task restarts
+/// alone, and its panics interrupt nobody else.
 const PAUSE_MAX: Duration = Duration::from_mins(1);
-/// The most bytes of a name that are reported. A client can choose a name of 32 KiB.
+/// Reported names are truncated to this length, because a client can choose a name of up to 32 KiB.
 const NAME_BYTES_MAX: usize = 256;
 
 impl Supervisor {
-    /// Calls `work` with the suspensions of a kind of task that requests start.
+    /// Calls `work` with the suspensions of `kind`, a kind of task that is started by client requests.
     pub fn with_suspensions<T>(&self, kind: Kind, work: impl FnOnce(&mut Suspensions) -> T) -> T {
         work(self.suspensions.lock().entry(kind).or_insert_with(|| Suspensions::new(PAUSE_MAX)))
     }

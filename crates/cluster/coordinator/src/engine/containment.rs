@@ -1,8 +1,8 @@
 //! Keeps a request that causes a panic from crashing its shard again and again.
 //!
 //! A shard reloads its log after a panic. It remembers the panic across reloads, and suspends the *subject* (the group
-//! or transactional id) or the user that keeps causing panics. During a suspension, the shard decides only the requests
-//! that have [`Work::is_served_while_suspended`], and only if that kind of request has not panicked itself. So a
+//! or transactional id) or the user that keeps causing panics. During a suspension, the shard handles their requests
+//! only if [`Work::is_served_while_suspended`] is set, and that kind of request has not panicked itself. So a
 //! suspension bounds the number of reloads.
 
 use std::time::Duration;

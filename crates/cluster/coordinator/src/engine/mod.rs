@@ -2,8 +2,8 @@
 //!
 //! The code that follows the cluster's image reports which partitions are led in which epoch ([`Engine::leads`]). A
 //! task for each of them loads its log ([`load`]) and then handles its timers and commits. A request is decided on the
-//! thread that read it, under the shard's short lock; its answer comes when everything that it was decided on is
-//! committed. What is decided in one epoch is appended in that epoch or not at all: the append is fenced.
+//! thread that read it, under the shard's short lock, and is answered once all state that the decision depends on is
+//! committed. Appends are fenced by the leader epoch, so a decision is never appended in a later epoch.
 //!
 //! A batch that the log refuses (a full disk, too few replicas) fails the requests decided since the last append: the
 //! state goes back to what was last written, and the shard continues. Only if leadership or written changes are lost
@@ -117,7 +117,7 @@ pub trait Coordinator: Send + Sized + 'static {
     fn handle(&mut self, at: &EventContext<'_>, request: Self::Request, token: Token<Self>);
     /// Handles the deletion of topics.
     fn topics_deleted(&mut self, _view: &dyn View, _topics: &[(TopicId, Name)]) {}
-    /// Returns the deletions of groups' state that the coordinator's timers would ask for now.
+    /// Returns the deletions of group state that the coordinator's timers would request if they fired now.
     fn pending_deletions(&self, _at: &EventContext<'_>) -> Vec<Deletion> {
         Vec::new()
     }
@@ -134,7 +134,7 @@ pub trait Coordinator: Send + Sized + 'static {
     fn refused(&mut self, at: &EventContext<'_>) -> Vec<Token<Self>>;
     /// Removes and returns the actions whose decisions are committed.
     fn actions(&mut self) -> Vec<Self::Action>;
-    /// Leadership is lost. Returns all waiting callers.
+    /// Shuts the coordinator down after a loss of leadership. Returns all waiting callers.
     fn resign(self) -> Vec<Token<Self>>;
 }
 

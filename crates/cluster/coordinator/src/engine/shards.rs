@@ -20,8 +20,8 @@ use chronik_runtime::tasks::Tasks;
 
 use super::{Coordinator, Host, Shard, load};
 
-/// For how long [`Engine::too_small`] reports a change that was refused for its size. Clients retry much sooner, so the
-/// report lasts as long as the problem.
+/// For how long [`Engine::too_small`] reports a change that was refused for its size. Clients retry much sooner, and
+/// each refusal renews the report, so it lasts as long as the problem.
 const RECENT_MS: u64 = 10_000;
 
 /// The pause before a shard is reloaded after a failed load or append.

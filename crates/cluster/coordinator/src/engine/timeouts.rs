@@ -25,7 +25,7 @@ impl<R> Timeouts<R> {
         self.next_check.get_or_insert(deadline);
     }
 
-    /// When [`Timeouts::expire`] is to be called at the latest.
+    /// Returns the deadline for the next call of [`Timeouts::expire`].
     pub(super) fn next_check(&self) -> Option<Millis> {
         self.next_check
     }

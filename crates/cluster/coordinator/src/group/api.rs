@@ -1,6 +1,6 @@
 //! The requests that a group shard serves, each with the type of its reply.
 //!
-//! They are the protocol's own messages. A request concerns one group: the broker splits requests that name several,
+//! They are the protocol's own messages. A request concerns one group: the broker splits requests for several groups,
 //! checks ACLs, and resolves topics, so that each topic of an offset commit exists and has both its name and its id.
 
 use std::fmt;
@@ -243,7 +243,7 @@ pub struct CopiedOffset {
 #[derive(Clone, Debug)]
 pub struct CopyShareOffsets(pub AlterShareGroupOffsetsRequest);
 
-/// Moves committed offsets back to these end offsets of mirrored partitions, which a failback may have truncated.
+/// The end offsets of mirrored partitions that may have been truncated. Committed offsets beyond them are moved back.
 #[derive(Clone, Debug)]
 pub struct RewindOffsets(pub Arc<SortedMap<TopicPartition, Offset>>);
 
@@ -286,7 +286,7 @@ pub struct DescribeStreamsGroup {
     pub with_description: bool,
 }
 
-/// The topics that a client may see: a pattern matches no others.
+/// The topics that a client may see. Its subscription pattern matches only these topics.
 #[derive(Clone)]
 pub struct Visible(Arc<dyn Fn(&str) -> bool + Send + Sync>);
 

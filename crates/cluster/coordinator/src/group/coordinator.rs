@@ -16,10 +16,10 @@ use crate::ledger::{Ledger, Log};
 use crate::machine::Machine;
 use crate::view::{EventContext, View};
 
-/// A group shard whose caller tokens are pending replies.
+/// The group shard as the engine runs it: each waiting caller is represented by the `Responder` for its reply.
 pub type Groups = GroupShard<Responder<GroupReply>>;
 
-/// Work that the broker does for a group shard, and whose result it passes back.
+/// A job that the broker runs for a group shard. The broker passes the result back to the shard.
 #[derive(Debug)]
 pub enum GroupAction {
     Share(ShareJob),

@@ -1,4 +1,4 @@
-//! The kinds of groups, which share one namespace. Every command asks [`GroupShard::existing`] what an id stands for.
+//! The kinds of groups. All kinds share one namespace of ids, which commands look up with [`GroupShard::existing`].
 
 use chronik_types::{ErrorCode, Name, SortedSet};
 use chronik_wire::messages::offset_fetch_request::OffsetFetchRequestGroup;
@@ -10,7 +10,7 @@ use super::records::Change;
 use super::shard::{ClassicGroup, ClassicState};
 use super::{GroupShard, GroupState};
 
-/// Tells whether a member of a group uses a topic's offsets.
+/// A predicate on topic names: whether any member of the group uses the topic's offsets.
 pub(in crate::group) type Subscriptions<'a> = Box<dyn Fn(&str) -> bool + 'a>;
 
 /// The kinds of groups other than classic ones. Each implements [`Policy`].
@@ -21,7 +21,7 @@ pub(in crate::group) enum ModernKind {
     Streams,
 }
 
-/// Evaluates an expression with a type alias for the [`Policy`] of a kind.
+/// Evaluates `$body` with `$policy` as an alias for the [`Policy`] type that corresponds to `$kind`.
 macro_rules! with_policy {
     ($kind:expr, $policy:ident => $body:expr) => {
         match $kind {
@@ -55,8 +55,8 @@ impl ModernKind {
         }
     }
 
-    /// Whether such a group keeps its position in committed offsets. If so, it expires with them, and while it is empty
-    /// it and a classic group can replace each other.
+    /// Whether groups of this kind commit offsets. Such a group expires with its offsets. It can replace an empty
+    /// classic group, and can be replaced by a classic group while it is empty.
     pub(in crate::group) fn commits_offsets(self) -> bool {
         match self {
             ModernKind::Consumer | ModernKind::Streams => true,
@@ -75,7 +75,7 @@ impl ModernKind {
     }
 }
 
-/// What a group id stands for.
+/// The result of looking up a group id.
 pub(in crate::group) enum Existing<'a, T> {
     Missing,
     /// Committed offsets without a group, which Kafka shows as an empty classic group.
@@ -156,14 +156,14 @@ impl<P: Policy> AnyGroup for Group<P> {
 }
 
 impl GroupState {
-    /// The group with this id, unless it is a classic one.
+    /// Returns the consumer, share or streams group with this id.
     pub(in crate::group) fn modern(&self, name: &str) -> Option<&dyn AnyGroup> {
         let of =
             |kind| with_policy!(kind, P => P::groups(self).get(name).map(|group| group as &dyn AnyGroup));
         ModernKind::ALL.iter().copied().find_map(of)
     }
 
-    /// All groups but the classic ones.
+    /// Returns all consumer, share and streams groups.
     pub(in crate::group) fn modern_groups(&self) -> Vec<(&Name, &dyn AnyGroup)> {
         let mut all = Vec::new();
         for kind in ModernKind::ALL {

@@ -1,7 +1,7 @@
 //! The limits on what one request can make a group shard do and store.
 //!
-//! [`screen`] runs before the shard's lock is taken. It refuses only what no client needs: more entries than the cluster
-//! has partitions, or more bytes than could ever be written.
+//! [`screen`] runs before the shard's lock is taken. It refuses only requests that no real client sends: those with
+//! more entries than [`View::entries_max`], or with more bytes than could ever be written.
 
 use bytes::Bytes;
 use chronik_types::{ErrorCode, Name};
@@ -12,13 +12,13 @@ use super::shard::{CONSUMER, join_error};
 use super::subscription;
 use crate::view::View;
 
-/// The most protocols of a classic member. Clients offer up to five.
+/// The maximum number of protocols that a classic member may offer. Clients offer up to five.
 const PROTOCOLS_MAX: usize = 20;
-/// The size limits, in batches, for the protocol metadata of one classic member and of all members of a group. They
-/// exceed one batch because only the selected protocol's metadata is stored.
+/// The size limits for the protocol metadata of one classic member and of a whole group, as multiples of the maximum
+/// batch size. They can exceed one batch because only the selected protocol's metadata is stored.
 const MEMBER_BATCHES_MAX: usize = 4;
 pub(super) const GROUP_BATCHES_MAX: usize = 16;
-/// The most bytes of metadata in one offset commit, unless a batch is larger.
+/// The maximum size of the metadata in one offset commit. If the maximum batch size is larger, that applies instead.
 const COMMIT_METADATA_BYTES_MAX: usize = 16 << 20;
 /// The number of records per member: its metadata, its target assignment and its current assignment.
 pub(super) const MEMBER_RECORDS: usize = 3;
@@ -39,7 +39,8 @@ pub(super) fn id_too_long() -> GroupError {
     ))
 }
 
-/// Refuses a request that is too large, and detaches the bytes that the shard keeps from the request's frame.
+/// Refuses a request that is too large. Also copies the bytes that the shard will keep, so that they do not keep the
+/// request's whole buffer alive.
 pub(super) fn screen(
     request: &mut GroupRequest,
     view: &dyn View,
@@ -85,7 +86,7 @@ pub(super) fn screen(
     Ok(())
 }
 
-/// Counts the entries of the lists that the shard goes through.
+/// Counts the list entries of the request that the shard would have to iterate over.
 fn entries(request: &GroupRequest) -> usize {
     fn nested<T>(topics: &[T], partitions: impl Fn(&T) -> usize) -> usize {
         topics.len() + topics.iter().map(partitions).sum::<usize>()

@@ -2,13 +2,12 @@
 //!
 //! [`GroupState`] is the state built from the partition's records. [`GroupShard`] decides client requests
 //! ([`GroupRequest`]) against it, and also holds what Kafka keeps only in memory: parked JoinGroup and SyncGroup
-//! requests, sessions, and running rebalances. It does no I/O. Its [`Ledger`](crate::Ledger) hands out the records to
-//! append, is told about commits, and releases each reply once the state that it saw is committed, or once the
-//! rebalance that it waits for ends. The shard is dropped when leadership is lost; the next leader replays the log, and
-//! members continue where they were.
+//! requests, sessions, and running rebalances. It does no I/O. Its [`Ledger`](crate::Ledger) queues the records to
+//! append, and holds each reply back until the state that the reply is based on is committed. The shard is dropped when
+//! leadership is lost; the next leader replays the log, and members continue where they were.
 //!
-//! One file per command in `commands`, one per assignor in `assignors`. All groups but classic ones are policies over
-//! `modern`, and `kind` tells them apart.
+//! `commands` has one file per command, and `assignors` one per assignor. Consumer, share and streams groups share the
+//! code in `modern`, and `kind` dispatches between them.
 
 mod api;
 mod assignors;

@@ -9,8 +9,8 @@ pub struct Initialize {
     pub state_epoch: i32,
     /// The start offset; -1 leaves the choice to the partition's leader.
     pub start_offset: Offset,
-    /// The user on whose behalf the group coordinator asks. Panics of this group's state are blamed on that user.
-    /// Kafka's coordinators send none.
+    /// The user on whose behalf the group coordinator calls. A panic while this group's state is handled is attributed
+    /// to that user. `None` if the caller is a Kafka coordinator.
     pub user: Option<Name>,
 }
 
@@ -25,14 +25,14 @@ pub struct Read {
 pub struct Write {
     pub state_epoch: i32,
     pub leader_epoch: LeaderEpoch,
-    /// The new start offset. One below the stored start offset, such as -1, changes nothing.
+    /// The new start offset. It is ignored if it is lower than the stored start offset, as -1 is.
     pub start_offset: Offset,
     /// How many offsets from `start_offset` on are finished (KIP-1226); -1 if unknown.
     pub delivery_complete_count: i32,
     /// The changed delivery states. Where batches overlap, the higher delivery count wins, and then the higher state.
     pub batches: Vec<StateBatch>,
-    /// The leader epoch of the log whose records the state refers to, so that a later leader can tell whether it has
-    /// them all. -1 if the writer sends none, like Kafka's brokers.
+    /// The leader epoch of the log that the state refers to. A later leader uses it to check that its log has all of
+    /// those records. Kafka's brokers do not send it, and it is then -1.
     pub log_epoch: LeaderEpoch,
 }
 
@@ -72,7 +72,7 @@ impl StoredState {
         }
     }
 
-    /// Returns the state without what it says about the offsets from `end` on, or `None` if it says nothing about them.
+    /// Returns the state truncated to the offsets below `end`, or `None` if there is nothing to truncate.
     pub fn truncated(&self, end: Offset) -> Option<StoredState> {
         if self.start_offset <= end && self.batches.last().is_none_or(|batch| batch.last < end) {
             return None;

@@ -1,12 +1,12 @@
-//! Combines state batches. Where two overlap, the higher delivery count wins, and then the higher state, whichever was
-//! written later. Kafka replays the same records, so this rule is part of the topic's format. If both are equal, the
-//! later retry time wins.
+//! Combines state batches. Where two overlap, the higher delivery count wins, and then the higher state, regardless of
+//! the order of writes. Kafka replays the same records, so this rule is part of the topic's format. If count and state
+//! are equal, the later retry time wins.
 
 use chronik_types::share::{DeliveryState, StateBatch};
 use chronik_types::{Millis, Offset};
 
 /// Returns the combination of `stored` and `added` from `start` on: ascending, disjoint, and with equal neighbours
-/// joined. `stored` is such a result itself; `added` may be in any order and overlap.
+/// joined. `stored` must already be in that form; `added` may be in any order and overlap.
 pub(super) fn combine(stored: &[StateBatch], added: &[StateBatch], start: Offset) -> Vec<StateBatch> {
     let is_disjoint = added.is_sorted_by(|one, next| one.last < next.first);
     if is_disjoint && added.iter().all(|batch| batch.first <= batch.last) {
@@ -60,7 +60,7 @@ fn merge(mut lists: [&[StateBatch]; 2], start: Offset) -> Vec<StateBatch> {
         let Some(first) = heads().map(|head| head.first.max(next)).min() else { return merged };
         let covering = heads().filter(|head| head.first <= first);
         let winner = covering.max_by_key(|head| rank(head)).expect("one begins there");
-        // The winner holds until it ends or the other head begins.
+        // The winner applies up to the next offset at which either head begins or ends.
         let before_other = heads().filter(|head| head.first > first).map(|head| head.first.plus(-1));
         let other_ends = heads().map(|head| head.last);
         let last = before_other.chain(other_ends).fold(winner.last, Offset::min);

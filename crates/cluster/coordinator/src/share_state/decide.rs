@@ -49,8 +49,8 @@ impl Context<'_> {
         if stored_epoch == Some(state_epoch)
             && (start_offset == Offset::NONE || initial_start == Some(start_offset))
         {
-            // The call is a repetition, which must not erase what the leader has written since. The epoch alone does
-            // not show that: a Kafka group coordinator resets the offsets of an empty group without raising it.
+            // This is a retry, which must not erase what the leader has written since. The start offset is compared
+            // too, because a Kafka group coordinator resets the offsets of an empty group without bumping the epoch.
             return Ok((None, DONE));
         }
         let snapshot = Snapshot {

@@ -3,9 +3,9 @@
 //!
 //! The group coordinator initializes and deletes a share partition's state, and the partition's leader reads it once
 //! and then writes what changes. The state epoch fences a leader that has not seen a reset of the offsets, and the
-//! leader epoch one that has been replaced.
+//! leader epoch fences a leader that has been replaced.
 //!
-//! The topic is not compacted. A share partition is its latest snapshot plus the updates since, and the log start
+//! The topic is not compacted. A share partition's state is its latest snapshot plus the later updates. The log start
 //! offset is moved up to the oldest snapshot that is still needed.
 
 mod calls;

@@ -14,8 +14,8 @@ use crate::ledger::{Ledger, Log};
 use crate::machine::Machine;
 use crate::view::{EventContext, View};
 
-/// Asks the broker to move the log start offset up to this offset. The records from there on are committed and add up
-/// to the whole state.
+/// Asks the broker to advance the log start offset to this offset. The records from this offset on are committed, and
+/// replaying them rebuilds the whole state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Prune(pub Offset);
 
@@ -55,7 +55,7 @@ impl ShareStates {
         }
     }
 
-    /// Returns the record that deletes a share partition, or none without a permit.
+    /// Returns the record that deletes a share partition, or no record if the deletion is not permitted.
     fn tombstone(&self, trust: Trust, reason: Reason, key: &SharePartitionKey, topic: Name) -> Vec<Change> {
         self.ledger.permitted(
             trust,

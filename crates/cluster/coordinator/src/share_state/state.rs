@@ -1,4 +1,4 @@
-//! The state that the records of `__share_group_state` add up to, and its conversion to and from them.
+//! The state that replaying `__share_group_state` produces, and the encoding of its changes as records.
 
 use bytes::Bytes;
 use chronik_records::internal::share_state::{Record, SnapshotValue, StoredBatch, UpdateValue};
@@ -61,7 +61,7 @@ pub struct ShareState {
 }
 
 impl Snapshot {
-    /// Returns the first offset that is not finished, and how many later ones are.
+    /// Returns the first offset that is neither acknowledged nor archived, and the number of finished offsets after it.
     pub fn progress(&self) -> (Offset, u64) {
         let is_finished = |batch: &&StateBatch| {
             matches!(batch.state, DeliveryState::Acknowledged | DeliveryState::Archived)
@@ -98,7 +98,7 @@ impl CoordinatorState for ShareState {
             Change::Snapshot(key, None) => drop(self.partitions.remove(key)),
             Change::Snapshot(key, Some(snapshot)) => {
                 let batches = combine(&[], &snapshot.batches, snapshot.start_offset);
-                // In a replay, only a new state epoch tells an initialization from another snapshot.
+                // During replay, only a higher state epoch shows that a snapshot is an initialization.
                 let is_new =
                     self.partitions.get(key).is_none_or(|old| old.state_epoch < snapshot.state_epoch);
                 let initial_start = snapshot.initial_start.or(is_new.then_some(snapshot.start_offset));

@@ -1,8 +1,8 @@
 //! Transactional ids that come from the source of a mirror (docs/design/mirror-following.md).
 //!
-//! An import never has partitions. A transaction that was open at the source counts as aborted, as after a timeout. Its
-//! producer is *interrupted*: it can only abort, and then goes on with a producer id of this cluster. So no transaction
-//! has a part in each cluster.
+//! An imported transaction never has partitions. One that was open at the source counts as aborted, as after a timeout.
+//! Its producer is *interrupted*: it can only abort, and then continues with a producer id from this cluster. So no
+//! transaction spans both clusters.
 
 use chronik_config::{MirrorState, MirroredTopic};
 use chronik_types::{ErrorCode, Millis, ProducerEpoch, SortedSet};
@@ -140,8 +140,8 @@ fn is_in_use(known: &Transaction, source: &Import) -> bool {
     !known.is_imported() && (is_open || known.updated >= source.unused_since || !has_moved_on)
 }
 
-/// Whether an import is out of date, because the topic may have been mirrored for longer. Its producer may then have
-/// written part of a later transaction to the source.
+/// Whether an import is out of date, because mirroring of the topic may have continued after the import. The producer
+/// may then have written part of a later transaction to the source.
 fn is_outdated(imported: Millis, of: &MirroredTopic) -> bool {
     match of.state {
         MirrorState::Stopped => of.since.0 > imported.0 - CUTOVER_MAX_MS,

@@ -1,12 +1,12 @@
 //! InitProducerId of a transactional producer (`TransactionCoordinator.prepareInitProducerIdTransit`).
 //!
 //! The former producer with this transactional id is fenced by a higher epoch. Its open transaction is
-//! aborted first: the answer waits for that, and is CONCURRENT_TRANSACTIONS if it takes long. A producer that
+//! aborted first: the response waits for the abort, or is CONCURRENT_TRANSACTIONS if that wait expires. A producer that
 //! continues after an error sends its former id and epoch; if these are outdated, it is fenced itself,
 //! without harm to its successor (in Kafka it first aborts the successor's transaction).
 //!
-//! A producer id that was imported, is below the cluster's minimum, or whose latest epoch may be lost with damaged
-//! records, is replaced by a new one.
+//! The producer gets a new id if its id was imported from a mirror's source, if the id is below the cluster's minimum,
+//! or if damage to the log may have lost the id's latest epoch.
 
 use chronik_types::{ErrorCode, Millis, ProducerEpoch, ProducerId, SortedSet};
 

@@ -14,7 +14,7 @@ pub struct InitProducerId {
     pub timeout_ms: i32,
     /// The producer's former id and epoch, if it continues after an error (v3).
     pub expected: Option<Producer>,
-    /// An unused producer id, in case one is needed. Without it the reply may ask for one.
+    /// An unused producer id. If a new id is needed and this is `None`, the reply asks the caller to supply one.
     pub fresh: Option<ProducerId>,
 }
 
@@ -60,7 +60,7 @@ pub struct EndTransaction {
     pub fresh: Option<ProducerId>,
 }
 
-/// ListTransactions (66), of one shard.
+/// ListTransactions (66), for one shard.
 #[derive(Clone, Debug, Default)]
 pub struct List {
     /// Only transactions in these states; `None` matches all.
@@ -85,15 +85,15 @@ pub struct Import {
 /// Any request to a transaction shard.
 #[derive(Clone, Debug)]
 pub enum TransactionRequest {
-    /// A producer starts, and the former one with its transactional id is fenced.
+    /// Starts a producer, and fences the previous producer with the same transactional id.
     InitProducerId(InitProducerId),
     Partitions(Partitions),
-    /// A transaction ends.
+    /// Commits or aborts a transaction.
     EndTransaction(EndTransaction),
     /// Every partition of a prepared transaction has its marker.
     MarkersWritten(Name, Producer),
     Describe(Describe),
-    /// The transactions of this shard.
+    /// Lists the transactions of this shard.
     List(List),
     Import(Import),
 }
@@ -118,7 +118,7 @@ impl TransactionRequest {
 pub enum TransactionReply {
     /// The producer's id and epoch from now on; `None` if that needs a new id: send the request again with `fresh` set.
     Producer(Option<Producer>),
-    /// The request has changed nothing.
+    /// The request failed with this error and changed nothing.
     Refused(ErrorCode),
     /// An error for each partition, in the request's order.
     Partitions(Vec<ErrorCode>),
@@ -195,7 +195,7 @@ pub struct Markers {
     pub commit: bool,
     /// The partitions that need the marker.
     pub partitions: Vec<TopicPartition>,
-    /// The `transaction.version` that the producer spoke.
+    /// The `transaction.version` that the producer used.
     pub client_version: i16,
     /// When the transaction was prepared.
     pub since: Millis,

@@ -170,7 +170,7 @@ impl<T> Transactions<T> {
         self.parked.next_deadline().map_or(next, |until| until.min(next))
     }
 
-    /// Leadership is lost. Returns all waiting callers.
+    /// Gives up leadership, and returns all waiting callers.
     #[must_use = "each token is a waiting caller"]
     pub fn resign(self) -> Vec<T> {
         self.ledger.resign().into_iter().chain(self.parked.into_tokens()).collect()
@@ -300,7 +300,7 @@ fn after(at: &EventContext<'_>, ms: i64) -> Millis {
 }
 
 impl Transaction {
-    /// Checks a state that this coordinator is about to write against the one that it replaces.
+    /// Asserts that `self`, which is about to be written, is a valid successor of `before`.
     fn assert_follows(&self, before: Option<&Transaction>) {
         let is_complete = matches!(self.status, Status::CompleteCommit | Status::CompleteAbort);
         let is_idle = is_complete || self.status == Status::Empty;

@@ -30,7 +30,7 @@ pub struct Transaction {
     pub updated: Millis,
     /// When the transaction began; -1 if it has not.
     pub started: Millis,
-    /// The `transaction.version` that the producer spoke: 0 or 2.
+    /// The `transaction.version` that the producer used: 0 or 2.
     pub client_version: i16,
 }
 
@@ -64,8 +64,8 @@ impl Transaction {
     }
 }
 
-/// The `client_version` of an imported id. Kafka always writes a previous producer id with this version. An import has
-/// none, so the combination identifies it.
+/// The `client_version` of an imported id. With this version Kafka always writes a previous producer id, so a record
+/// with this version and no previous producer id must be an import.
 pub(super) const IMPORTED_VERSION: i16 = 2;
 
 /// No producer.

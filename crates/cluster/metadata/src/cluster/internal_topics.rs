@@ -1,8 +1,8 @@
 //! The table of internal topics: the settings that each must have, and what clients may do to it.
 //!
-//! Brokers trust what these topics hold, so no default and no ordinary request may cost them a record. The controller
-//! stores their pinned settings as overrides, which Kafka's brokers respect too. Who may change them at all is decided
-//! by the authorizer.
+//! Brokers depend on these topics, so no cluster default and no ordinary request may make them lose records. The
+//! controller stores their pinned settings as overrides, which Kafka's brokers respect too. The authorizer decides who
+//! may alter the topics at all.
 
 use chronik_config::{Lookup, RegistryConfig};
 
@@ -15,7 +15,7 @@ pub const REMOTE_LOG_METADATA_TOPIC: &str = "__remote_log_metadata";
 /// The catalog of the topics' Iceberg tables.
 pub const TABLES_TOPIC: &str = "__tables";
 
-/// A topic that the cluster keeps for itself.
+/// The definition of a topic that holds the cluster's own state.
 #[derive(Debug, PartialEq, Eq)]
 pub struct InternalTopic {
     /// The topic's name. For the registry's topic, this is only the default.
@@ -141,12 +141,12 @@ static SCHEMAS: InternalTopic = InternalTopic {
 };
 
 impl InternalTopic {
-    /// Returns the row of a topic. `schemas` is the name of the registry's topic, if this node has a registry.
+    /// Looks up an internal topic. `schemas` is the name of the schema registry's topic, if this node has a registry.
     pub fn find(name: &str, schemas: Option<&str>) -> Option<&'static InternalTopic> {
         NAMED.iter().find(|topic| topic.name == name).or((schemas == Some(name)).then_some(&SCHEMAS))
     }
 
-    /// Returns the name and the row of each internal topic of a node with this configuration file.
+    /// Returns the name and definition of each internal topic, given the node's configuration file.
     pub fn all(file: &dyn Lookup) -> impl Iterator<Item = (&str, &'static InternalTopic)> {
         let schemas = RegistryConfig::topic_in(file).map(|name| (name, &SCHEMAS));
         NAMED.iter().map(|topic| (topic.name, topic)).chain(schemas)

@@ -6,7 +6,7 @@ use chronik_types::SortedMap;
 /// The configuration of the cluster machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterOptions {
-    /// The cluster's id, which a broker must name to register.
+    /// The cluster id. A broker can register only with this id.
     pub cluster_id: String,
     /// `num.partitions`: the default for new topics.
     pub num_partitions: i32,

@@ -1,9 +1,9 @@
-//! Deterministic randomness for decisions: the shell puts a random [`Seed`] into the command, and the decision derives
+//! Deterministic randomness for decisions: the caller puts a random [`Seed`] into the command, and the decision derives
 //! all its random values from it.
 
 use uuid::Uuid;
 
-/// 128 bits that the shell drew for one command.
+/// 128 random bits, drawn for one command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Seed(pub u128);
 

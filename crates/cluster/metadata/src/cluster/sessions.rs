@@ -4,8 +4,8 @@
 //! heartbeat ([`Sessions::start`]). Every call that changes a session carries a broker epoch, so a late call for an old
 //! registration cannot affect a newer one.
 //!
-//! The shell calls [`Sessions::heard`] for every accepted registration and heartbeat, and [`Sessions::lost`] when a
-//! broker's process is known to be dead. It submits [`super::FenceBrokers`] for the brokers that [`Sessions::to_fence`]
+//! The controller calls [`Sessions::heard`] for every accepted registration and heartbeat, and [`Sessions::lost`] when
+//! a broker is known to be dead. It submits [`super::FenceBrokers`] for the brokers that [`Sessions::to_fence`]
 //! returns, and then calls [`Sessions::forget`]. It also forgets a broker that was allowed to shut down, so that its
 //! next process can register without waiting for the session to expire.
 //!
@@ -32,7 +32,7 @@ struct Session {
     shutdown_offset: Option<Offset>,
 }
 
-/// The brokers' sessions with this controller. Times are milliseconds of the shell's monotonic clock, and are never
+/// The brokers' sessions with this controller. Times are milliseconds on its monotonic clock, and are never
 /// compared with wall-clock times.
 #[derive(Clone, Debug)]
 pub struct Sessions {
@@ -165,8 +165,7 @@ impl Sessions {
         expired.map(|(id, session)| (*id, session.epoch)).collect()
     }
 
-    /// Returns when the next session will expire without a heartbeat, for the shell's timer. The time may be in the
-    /// past.
+    /// Returns when the next session will expire unless a heartbeat renews it. The time may be in the past.
     pub fn next_expiry(&self) -> Option<Millis> {
         let end = |session: &Session| {
             Millis(if session.lost { session.heard.0 } else { session.heard.0 + self.timeout_ms })

@@ -26,7 +26,7 @@ pub struct ImageDelta {
     pub controllers: bool,
     /// Whether a quota changed.
     pub quotas: bool,
-    /// Whether an access control entry changed.
+    /// Whether an access control entry or a user's groups changed.
     pub acls: bool,
     /// Whether a SCRAM credential or a delegation token may have changed. [`ImageDelta::between`] always sets it.
     pub credentials: bool,

@@ -156,7 +156,7 @@ impl Why {
                 if let Some(partition) = &mut after {
                     partition.merge(record);
                 }
-                // A partition without a leader gets its ELR back in the batch that clears it.
+                // The batch that clears the ELR may also record the last in-sync replicas. Both have the same cause.
                 let is_cleared =
                     self.pending.last().is_some_and(|step| step.cause == Cause::EligibilityCleared);
                 self.note(place, if is_cleared { Cause::EligibilityCleared } else { Cause::Unknown }, after);

@@ -45,8 +45,8 @@ const DEFERRAL: &str =
 /// The kinds of move that the cluster's current condition allows.
 #[derive(Default, PartialEq)]
 struct Situation {
-    /// Whether repairs may start: replacing lost replicas and relieving full disks. They may even if `obstacle` stops
-    /// all other moves.
+    /// Whether repairs may start: replacing lost replicas and relieving full disks. This can be true even if `obstacle`
+    /// blocks all other moves.
     may_repair: bool,
     /// The brokers that have been down for so long that their replicas are replaced on other brokers.
     given_up: SortedSet<NodeId>,
@@ -393,7 +393,7 @@ impl Quorum {
         Ok(all.into_iter().map(|(id, disks)| (id, disks.health.clone())).collect())
     }
 
-    /// Returns the sustained load. Computing it is heavy work, which waits for the turn of `owner`.
+    /// Returns the sustained load. Computing it is expensive, so it is queued as a heavy job on behalf of `owner`.
     ///
     /// # Errors
     /// `NOT_CONTROLLER`.

@@ -14,9 +14,9 @@ use chronik_types::{Name, NodeId, SortedMap};
 
 use super::disks::is_offline;
 
-/// A broker sends or receives one large replica copy at a time, or several small ones of at most this total size.
+/// The most bytes of replicas that a broker sends or receives at a time. A larger replica is copied alone.
 const COPIES_BYTES_MAX: u64 = 64 << 20;
-/// A smaller copy counts as this size, which limits the number of concurrent copies.
+/// Every copy counts as at least this size, which limits the number of concurrent copies.
 const COPY_BYTES_MIN: u64 = COPIES_BYTES_MAX / 8;
 /// The most planned moves that one round looks at, and the most steps that it takes.
 const LOOKAHEAD: usize = 1000;
@@ -103,7 +103,7 @@ impl InFlight {
     }
 }
 
-/// The partitions that plans leave alone, and the brokers to which they give nothing, each until some time.
+/// The partitions that plans must not move and the brokers that must get no replicas, each with the backoff's end time.
 #[derive(Clone, Default)]
 pub(super) struct Backoffs {
     pub(super) partitions: SortedMap<PartitionKey, Duration>,
@@ -181,7 +181,7 @@ impl Moves {
         }
     }
 
-    /// Forgets the copies that have ended, and returns the steps that cancel those which must not go on.
+    /// Forgets the copies that have ended. Returns steps that cancel the copies that are stuck or no longer allowed.
     pub(super) fn review(
         &mut self,
         rules: &BalanceRules<'_>,

@@ -53,7 +53,7 @@ impl Request {
             plan.blocked.first().map(|first| format!("a partition cannot move: {}", first.obstacle));
         let moves = plan.moves.iter().filter_map(|one| {
             let key = (rules.state.topic_id(&one.topic)?, one.index);
-            // The reason is about one pair of brokers, so a move of several steps also names its goal.
+            // The reason covers only one pair of brokers, so add the target replicas if the move takes several steps.
             let is_one_step = one.added().count() + usize::from(one.from[1..].contains(&one.to[0])) <= 1;
             let reason = if is_one_step {
                 one.reason.to_string()

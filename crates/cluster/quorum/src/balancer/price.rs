@@ -66,7 +66,7 @@ impl Price {
         }
     }
 
-    /// Notes the copies that a plan wants. Returns whether they are worth making now.
+    /// Records the copies that a plan proposes. Returns whether the imbalance has lasted long enough to make them now.
     pub(super) fn admits(&mut self, copies: &Copies, window: Duration, now: Duration) -> bool {
         let calm = now.saturating_sub(self.calm_since);
         let forgotten = calm.div_duration_f64(window.saturating_mul(FORGET_WINDOWS)) as usize;

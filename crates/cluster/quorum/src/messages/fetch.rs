@@ -22,7 +22,7 @@ use smallvec::smallvec;
 
 use super::{Answering, Fault, Inbound, Served, fetched, leader, only_partition, other_kind};
 
-/// The oldest version that names a topic by its id.
+/// The oldest version that identifies a topic by its id.
 pub(super) const OLDEST: i16 = 13;
 
 /// The cap on the `max_bytes` of a Fetch or FetchSnapshot request (`KafkaRaftClient.MAX_BATCH_SIZE_BYTES`).

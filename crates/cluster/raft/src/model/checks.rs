@@ -1,12 +1,12 @@
 //! The invariants, checked after every step.
 //!
-//! 1. Election safety: at most one leader per epoch, and it begins once.
+//! 1. Election safety: each epoch has at most one leader, which takes office only once.
 //! 2. Votes are never forgotten: a replica gives one vote per epoch, through any number of crashes.
 //! 3. Log matching: a batch with a given end offset and epoch is the same everywhere, and so is what precedes it.
 //! 4. Leader completeness: a new leader's log holds everything that was ever committed.
 //! 5. State machine safety: what is committed at an offset is the same on every node, for ever.
-//! 6. A leader commits only over records of its own epoch, and only what a majority of the voters has on disk.
-//! 7. High watermarks and epochs never go back while a node runs; the epoch not even through a crash.
+//! 6. A leader commits only up to a record of its own epoch, and only what a majority of the voters has on disk.
+//! 7. A node's high watermark never decreases while it runs. Its epoch never decreases, even across a crash.
 
 use chronik_types::{LeaderEpoch, NodeId, Offset, SortedMap};
 

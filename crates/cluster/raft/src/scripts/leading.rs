@@ -1,4 +1,4 @@
-//! The leader's own upkeep: its timers, its high watermark, and its entry in the voter set.
+//! Tests of the leader's timers, its high watermark, and its own entry in the voter set.
 
 use super::*;
 

@@ -32,12 +32,12 @@ const EVICTION_AGE: Duration = Duration::from_mins(2);
 /// sessions of followers have a separate limit of the same size.
 const CACHE_BYTES_MAX: usize = 256 << 20;
 
-/// The epoch of a request that wants no session (or closes the one it names).
+/// The epoch of a request that wants no session. If the request has a session id, that session is closed.
 const FINAL_EPOCH: i32 = -1;
 /// The epoch of a request that starts a session.
 const INITIAL_EPOCH: i32 = 0;
 
-/// A topic as a fetch request names it: by id since version 13, by name before. An answer names it the same way.
+/// How a fetch request and its response identify a topic: by id since version 13, by name before.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum SessionTopic {
     Name(Arc<str>),
@@ -177,7 +177,7 @@ impl FetchSessions {
         Ok(FetchContext::new(session, request.session_id, true))
     }
 
-    /// Removes a session from the cache; 0 is none.
+    /// Removes a session from the cache. Does nothing for the id 0, which means no session.
     pub fn close(&self, session_id: i32) {
         if session_id != 0 {
             // Dropping a session visits its partitions, so the cache is unlocked first.

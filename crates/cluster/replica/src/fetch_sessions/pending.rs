@@ -10,7 +10,7 @@
 
 use std::collections::VecDeque;
 
-/// The indexes of the two queues. The backlog's has the slots on which a follower is catching up.
+/// The indexes of the two queues. The backlog queue holds the slots on which a follower is catching up.
 const MAIN_QUEUE: usize = 0;
 const BACKLOG_QUEUE: usize = 1;
 

@@ -4,7 +4,7 @@
 //! in-sync followers have the records: while a change of leader is planned (a *handover*), and while the leader is *in
 //! doubt* whether it still leads.
 //!
-//! A record that is still unanswered when the leader changes is sent again, and may then be in the log twice. So a handover
+//! A producer resends a record that is unacknowledged when the leader changes, which may duplicate it. So a handover
 //! begins with a short pause, in which producers without idempotence wait before their records are appended.
 
 use std::time::Duration;

@@ -1,10 +1,10 @@
 //! The last leader epoch in which a replica has caught up, by which [elections](chronik_metadata::cluster::LogEnd) rank
 //! its log.
 //!
-//! A leader commits the records of earlier epochs without writing one of its own. Ranked by its last batch, such a log
-//! would lose against an uncommitted tail of an epoch in between (Raft paper, figure 8). So a replica records on its disk
-//! that it has reached the start of the leader's epoch, and counts for the high watermark only from then on. A batch of
-//! that epoch shows the same, so producers do not wait for this.
+//! A leader can commit records of earlier epochs without writing any in its own. If logs were ranked by their last
+//! batch, its log could lose to one with uncommitted records from an epoch in between (Raft paper, figure 8). So a
+//! replica durably records that it has reached the start of the leader's epoch, and only then counts toward the high
+//! watermark. A batch of that epoch in the log proves the same, so producers never wait for this extra write.
 
 use std::sync::Arc;
 
@@ -46,7 +46,7 @@ impl Partition {
         Some(LogEnd { epoch, offset: log.end_offset(), start: log.start_offset() })
     }
 
-    /// Notes that the metadata has this replica in the ISR of a leader.
+    /// Records that the metadata lists this replica in the ISR while the partition has a leader.
     pub fn note_in_isr(&self) {
         self.state.lock().was_in_isr = true;
     }
@@ -64,8 +64,7 @@ impl Partition {
 }
 
 impl PartitionState {
-    /// Whether a follower's disk does not show yet that its log has reached the leader's epoch, either by a batch of
-    /// that epoch or by a [`CaughtUp`] record.
+    /// Whether the follower has neither a batch of the leader's epoch nor a [`CaughtUp`] record for that epoch.
     pub(super) fn awaits_epoch_start(&self, log: &Log) -> bool {
         !self.is_epoch_recorded && last_epoch(log) < self.leader_epoch
     }

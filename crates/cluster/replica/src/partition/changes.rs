@@ -131,7 +131,7 @@ fn only_if(condition: bool, work: Work) -> Kinds {
 }
 
 impl PartitionState {
-    /// Returns which of the kinds of work that run every second are needed after a change. Most changes need none.
+    /// Returns the once-per-second kinds of work that the partition needs after a change. Most changes need none.
     fn frequent_work(&self) -> Kinds {
         let Some(log) = &self.log else { return 0 };
         let is_unsynced = self.dirty_bytes > 0 || log.needs_sync() || log.durable_offset() < log.end_offset();
@@ -139,7 +139,7 @@ impl PartitionState {
             | only_if(log.has_unstable_records() || self.rare.unstable.is_some(), Work::Transactions)
     }
 
-    /// Returns the work that the state needs until it is done, whether or not anything has changed.
+    /// Returns the work that is still outstanding, which stays due even if nothing has changed.
     fn unfinished_work(&self) -> Kinds {
         let Some(log) = &self.log else { return 0 };
         let may_change =

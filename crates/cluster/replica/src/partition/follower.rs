@@ -65,7 +65,7 @@ pub enum CopyOutcome {
     Appended(usize),
     /// Records were appended, but need not be durable before the next fetch.
     Cached,
-    /// The second copy is whole, and is to replace the log ([`Partition::replace_log`]).
+    /// The log has been copied again from its start. That copy must now replace it ([`Partition::replace_log`]).
     CopyIsWhole,
 }
 

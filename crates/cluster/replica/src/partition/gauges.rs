@@ -14,8 +14,8 @@ pub(super) struct Counted {
     is_under_replicated: bool,
     is_under_min_isr: bool,
     is_at_min_isr: bool,
-    /// Whether the partition has been removed from the registry. It must then add nothing, since no scrape would
-    /// subtract that again.
+    /// Whether the partition has been removed from the registry. It must then add nothing to the gauges, because no
+    /// later scrape would subtract its share.
     is_removed: bool,
 }
 

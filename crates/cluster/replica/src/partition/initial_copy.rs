@@ -1,9 +1,9 @@
 //! Decides when a follower may append records from a part of the log that its leader has already compacted.
 //!
-//! Compaction removes a tombstone or a transaction marker `delete.retention.ms` after it has removed the records that
-//! the tombstone deletes or the marker ends. A follower that missed them would keep a deleted key, or commit an aborted
-//! record with the producer's next marker. A gap in what it fetches is the only sign of that, so a follower that finds
-//! one copies the log again ([`super::second_copy`]), unless it has evidence that it cannot have missed any:
+//! Compaction removes a tombstone or a transaction marker `delete.retention.ms` after the records that it applies to.
+//! A follower that missed a tombstone would keep a deleted key. One that missed an abort marker would commit aborted
+//! records with the producer's next marker. The only sign of a miss is a gap in the fetched offsets, so a follower that
+//! finds a gap copies the log again ([`super::second_copy`]), unless one of these shows that it missed nothing:
 //!
 //! - It was in sync, or its log was empty, less than `delete.retention.ms` ago. The file `in-sync-checkpoint` records
 //!   that time.
@@ -32,7 +32,7 @@ impl InitialCopy {
         InitialCopy { began: now, last_fetch: now, served_in: Some(epoch) }
     }
 
-    /// The copy after one more response from the leader of `epoch`.
+    /// Returns the state after another fetch response from the leader of `epoch`.
     pub(super) fn after(self, epoch: LeaderEpoch, now: Duration, lag_max: Duration) -> InitialCopy {
         let has_paused = now.saturating_sub(self.last_fetch) > lag_max;
         let served_in = self.served_in.filter(|known| *known == epoch && !has_paused);
@@ -46,8 +46,8 @@ impl InitialCopy {
 }
 
 impl Partition {
-    /// Notes beside a compacted log when it was last in sync: at `in_isr_at`, or else when its initial copy began. Returns
-    /// whether there was anything to note. Blocks.
+    /// Writes a compacted log's `in-sync-checkpoint` with the time `in_isr_at`, or else with the time at which its
+    /// initial copy began. Returns whether there was anything to record. Blocks.
     ///
     /// # Errors
     /// As [`chronik_log::Log::write_in_sync`].
@@ -72,7 +72,7 @@ impl Partition {
         }
     }
 
-    /// On the leader: the lowest fetch offset among the followers that have fetched within `lag_max`.
+    /// Returns the lowest fetch offset among the followers that have fetched within `lag_max`. `None` unless leading.
     pub fn lowest_fetch_offset(&self, now: Duration, lag_max: Duration) -> Option<Offset> {
         let state = self.state.lock();
         let Role::Leader(leading) = &state.role else { return None };

@@ -1,9 +1,9 @@
 //! ISR changes: the leader proposes them and the controller decides (KIP-497).
 //!
-//! Each partition has at most one proposal in flight. It stays pending until the metadata image brings a change, unless
-//! the controller has certainly made none. So the high watermark never passes a replica that may be in the ISR, and a
-//! leader never applies a new ISR before the value of `min.insync.replicas` that was in force when the controller
-//! accepted it.
+//! Each partition has at most one proposal in flight. It stays pending until the metadata image changes the partition,
+//! or the controller's response shows that nothing was changed. So the high watermark never passes a replica that may
+//! be in the ISR. The leader takes a new ISR only from the image, so by then it also has the `min.insync.replicas`
+//! under which the controller accepted that ISR.
 
 use std::time::Duration;
 

@@ -45,7 +45,7 @@ pub(super) struct Leading {
     pub(super) others: Vec<Replica>,
     /// See [`LeaderAssignment::has_unfinished_copy`]. Such a copy does not make the partition under-replicated.
     pub(super) has_unfinished_copy: bool,
-    /// When this broker took the partition over. `None` if no other broker can have been the leader just before.
+    /// When this broker took over leadership. `None` if the previous leader cannot have been another broker.
     pub(super) took_over_at: Option<Duration>,
     pub(super) unreplicated: Unreplicated,
 }

@@ -74,8 +74,9 @@ impl Partition {
         Ok(appended.map(|()| state.wants_sync(until))?)
     }
 
-    /// Whether this replica leads a mirrored partition in `epoch`, and no in-sync follower has records that it lacks.
-    /// Until then it must not append: the source's epochs would not show that such records differ from the new ones.
+    /// Whether this replica leads a mirrored partition in `epoch`, and every in-sync follower has reported a matching
+    /// log end. Until then the leader must not append: a follower may have extra records, and because all batches carry
+    /// the source's epochs, divergence checks could not tell those records from the new ones.
     pub fn is_ready_to_mirror(&self, epoch: LeaderEpoch) -> bool {
         let mut state = self.state.lock();
         state.leading(epoch).is_ok_and(|leading| {
@@ -163,7 +164,7 @@ impl Partition {
     }
 }
 
-/// Whether no batch of the log has a higher epoch than `epoch`, which is a real one.
+/// Whether `epoch` is valid (not -1) and at least the epoch of the log's last batch.
 pub(super) fn is_last_or_later(log: &Log, epoch: LeaderEpoch) -> bool {
     epoch >= log.latest_epoch().unwrap_or(LeaderEpoch(0))
 }

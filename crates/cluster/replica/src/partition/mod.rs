@@ -159,8 +159,8 @@ pub struct Offsets {
 }
 
 impl Partition {
-    /// A partition without a role, over a log that was just opened: all of it is durable. `high_watermark` is what the
-    /// checkpoint says.
+    /// Creates a partition without a role. `log` must have just been opened, so that all of it is durable.
+    /// `high_watermark` is the checkpointed value.
     pub fn new(
         name: TopicPartition,
         topic_id: TopicId,
@@ -398,7 +398,7 @@ impl Partition {
         state.take_log()
     }
 
-    /// Closes the log, whose checkpoint is kept; does nothing if it is closed. Blocks.
+    /// Closes the log and keeps its checkpoint entry. Does nothing if the log is already closed. Blocks.
     ///
     /// # Errors
     /// The log is poisoned, or its files cannot be written or synced.
@@ -426,7 +426,7 @@ impl Partition {
         let _turn = self.syncing.lock();
         if let Some(checkpoint) = &mut self.state.lock().rare.last_checkpoint {
             (checkpoint.recovery_point, checkpoint.is_closed) = (recovery_point, true);
-            // Closing has synced the log, and only the bounds can show that a bare log has lost records since.
+            // Closing has synced the log. Record its bounds: without index files, nothing else reveals a later loss.
             let bounds = Bounds { start: checkpoint.log_start, end };
             if bounds != Bounds::default() {
                 self.dir().bounds.note_in_memory(self.topic_id, self.name.partition, bounds);
@@ -446,8 +446,8 @@ impl Partition {
         self.state.lock().checkpoint()
     }
 
-    /// Marks the log as listed after `checkpoint` was written, unless it has been truncated since. The callback removes
-    /// the marker file, so that recovery uses the checkpoint entries. Returns whether it found one.
+    /// Marks the log as listed in the checkpoint files after `checkpoint` was written, unless the log was truncated
+    /// since. `remove_marker` deletes the file that makes recovery ignore the entries. Returns whether it existed.
     ///
     /// # Errors
     /// That of `remove_marker`; the log then stays unlisted.

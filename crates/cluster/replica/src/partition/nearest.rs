@@ -1,7 +1,7 @@
 //! Which replica a consumer should read from (KIP-392): the leader, or one that is in sync and in the consumer's own
 //! rack.
 //!
-//! A follower serves a record once it knows that it is committed. So while it has consumers, its fetches name the high
+//! A follower serves only records that it knows to be committed. So while it has consumers, its fetches carry the high
 //! watermark that it knows, and the leader answers as soon as there is a higher one (KIP-1166).
 //!
 //! Source: `ReplicaManager.findPreferredReadReplica`, `RackAwareReplicaSelector`.

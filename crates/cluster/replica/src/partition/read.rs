@@ -38,7 +38,7 @@ pub struct Consumer {
     pub leader_only: bool,
 }
 
-/// A follower, and what the image says of its broker.
+/// A follower's fetch, with its broker's state according to the metadata image.
 #[derive(Clone)]
 pub struct FollowerFetch {
     pub id: NodeId,
@@ -234,7 +234,7 @@ impl Partition {
         state.offsets_from(Offset::NONE)
     }
 
-    /// As [`Partition::unreadable`], for an error that does not name its file.
+    /// Like [`Partition::unreadable`], for an I/O error that does not include the file's path.
     pub fn read_failed(&self, epoch: LeaderEpoch, at: Offset, error: std::io::Error) -> ErrorCode {
         let file = self.with_log(|log, _| log.file_of(at)).unwrap_or_default();
         self.unreadable(epoch, at, &LogError::io("read", &file, error))

@@ -10,9 +10,9 @@ use chronik_runtime::env::{Env, Urgency};
 use crate::data_dir::DataDir;
 use crate::sync_rounds::{Owner, Queue};
 
-/// How many logs get their files in a round, for each new leader's log in it. Followers acknowledge batches before
-/// their files exist, which leaves a backlog. This is more than a usual replication factor, so it slows producers down
-/// to the rate at which the disk can create logs.
+/// For each new log that a round syncs, it also creates the files of this many logs that are only in the journal.
+/// Followers leave such a backlog, because they acknowledge batches before their files exist. The number exceeds usual
+/// replication factors, so producers are slowed down to the rate at which the disk can create logs.
 const CREATED_FOR_EACH_LEADER: usize = 4;
 
 /// Queues logs for the next round. If no round is running, this starts one with `urgency`.

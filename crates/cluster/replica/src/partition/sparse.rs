@@ -41,7 +41,7 @@ pub(super) struct Rare {
     pub(super) initial_copy: Option<Box<InitialCopy>>,
     /// Set while a follower copies its leader's log again.
     pub(super) second_copy: Option<Box<SecondCopy>>,
-    /// Completed when the running sync has ended, after which syncs are held.
+    /// Completed when the running sync has ended. No further sync starts until the log has switched directories.
     pub(super) sync_hold: Option<Arc<Wait>>,
     /// The pending transaction verifications (KIP-890).
     pub(super) verifications: Verifications,

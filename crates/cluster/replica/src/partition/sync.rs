@@ -15,7 +15,7 @@ use super::{Partition, PartitionState, Role, rounds};
 use crate::data_dir::DataDir;
 use crate::sync_rounds::{Owner, Queue};
 
-/// Only a request to sync at least this many bytes counts as an arrival, for which a round waits a little longer.
+/// A sync round on a saturated device waits while more sync requests arrive. Smaller requests than this do not count.
 const ARRIVAL_BYTES_MIN: u64 = 8 << 10;
 /// While more logs than this wait for their files to be created, a follower's sync leaves that to the journal.
 /// Otherwise its fetcher would hold up the other partitions of the same leader.
@@ -206,8 +206,8 @@ impl Owner for Partition {
         let mut state = self.state.lock();
         assert!(state.sync == SyncStatus::Running, "a sync finishes before its round ends");
         let Some(log) = &mut state.log else {
-            // The log has been taken away. If it is being closed, its own syncs may not see this failure, so report it
-            // here. That of a deleted log does not matter.
+            // The log has been detached. If it is being closed, the closing sync may not see this failure, so report it
+            // now. If the log is being deleted, the failure does not matter.
             let error = synced.into_error(&self.dir().path);
             if let Some(error) = error
                 && state.rare.last_checkpoint.is_some()

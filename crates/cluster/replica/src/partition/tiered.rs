@@ -33,7 +33,7 @@ impl Partition {
                 rebuild.run().map_err(|error| self.read_failed(epoch, from, error))?;
             match self.with_log(|log, _| log.keep_snapshot(export, &indexes.producer_snapshot)) {
                 Some(Ok(true)) => {}
-                // Report the error but go on, since only the upload can free a full disk.
+                // Report the error but continue, since only the upload can free a full disk.
                 Some(Err(error)) => self.dir().failed(&error),
                 Some(Ok(false)) | None => return Err(STALE),
             }

@@ -1,6 +1,6 @@
-//! Truncates a follower's log where it diverges from its leader's, or a mirror's from its source's: first the truncated batches are written to
-//! a separate file with a report, if there is room for it, then the recovery points are lowered on disk, then
-//! the log is truncated.
+//! Truncates a follower's log where it diverges from its leader's, or a mirror's log where it diverges from the source.
+//! First the batches to be removed are saved in a separate file with a report, if the disk has room. Then the recovery
+//! points are lowered on disk, and finally the log is truncated.
 //!
 //! Only the last step is done under the partition's lock. The log does not change meanwhile, since only the
 //! caller appends to a follower's; if the role has changed, the truncation is given up.

@@ -164,7 +164,7 @@ impl Partition {
     }
 
     /// Handles a retriable verification failure, after which the producer will resend its batch. The verification is
-    /// kept, so that no later batch overtakes that one, unless more than `RETRIED_MAX` are pending.
+    /// kept, so that no later batch overtakes the resent one. It is dropped if more than `RETRIED_MAX` are pending.
     pub fn postpone_verification(&self, producer: ProducerId) {
         let verifications = &mut self.state.lock().rare.verifications;
         if verifications.under_way.len() > RETRIED_MAX {

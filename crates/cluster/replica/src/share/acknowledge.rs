@@ -162,7 +162,7 @@ impl SharePartition {
         held
     }
 
-    /// Returns a time before which no lock and no pause ends. It may be earlier than needed, so that it rarely changes.
+    /// Returns a lower bound on when the next lock or retry backoff ends. The bound is loose, so it rarely changes.
     pub fn next_expiry(&self) -> Option<Duration> {
         let pause_end = self.runs.paused().next().map(|(until, ..)| until);
         self.next_expiry.into_iter().chain(pause_end).min()

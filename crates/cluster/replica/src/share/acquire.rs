@@ -1,11 +1,11 @@
 //! Chooses the records of a fetch and locks them for its member.
 //!
-//! Records go out in the order of their offsets, so those that came back go first. The choice is planned without
+//! Records are delivered in offset order, so released records are redelivered first. The choice is planned without
 //! changing a record. If the plan needs a batch that is not in memory, the caller reads it and asks again. Records are
 //! locked only together with the bytes that deliver them.
 //!
-//! As in Kafka, records that have used half of their attempts are throttled: they go out without others and in ever
-//! smaller portions, and alone on their last attempt. A record that crashes its consumer then takes no others with it.
+//! As in Kafka, records that have used half of their attempts are throttled: they are delivered in ever smaller groups,
+//! and alone on their last attempt. A record that crashes its consumer then does not use up other records' attempts.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -111,7 +111,7 @@ impl SharePartition {
     /// Acquires records. Offsets that turn out to have no record are finished on the way, so the delivery may be empty
     /// although more can be acquired.
     ///
-    /// The log cannot be read below `readable_from` at present. Retries that are due there hold up no later records.
+    /// Offsets below `readable_from` cannot be read right now. Retries due for them do not block later records.
     ///
     /// # Errors
     /// Returns the data that is needed to meet the demand, and acquires nothing. That happens only with `may_need`.

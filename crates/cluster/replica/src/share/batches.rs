@@ -1,8 +1,8 @@
 //! The batches that were read for a share partition and still have records to deliver.
 //!
 //! Many members take records from the same few batches, so each is read once. A batch that is delivered in parts is
-//! decompressed and indexed once, and each part is sent as a batch of its own. Such a part has the header of the whole
-//! and fewer records, which is what compaction leaves of a batch too, so every client can read it.
+//! decompressed and indexed once, and each part is sent as a batch of its own. A part keeps the original header but has
+//! fewer records. Compacted batches look the same, so every client can read it.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -25,7 +25,7 @@ pub struct LogBatch {
     /// The log has no record from this offset to `offsets.start`.
     pub(super) gap_from: Offset,
     pub(super) offsets: Range<Offset>,
-    /// The number of records for members: none in a marker or an aborted batch.
+    /// The number of deliverable records. It is zero for a transaction marker or an aborted batch.
     pub(super) records: u32,
     pub(super) timestamp: Millis,
     pub(super) bytes: Bytes,
@@ -36,13 +36,13 @@ pub struct LogBatch {
 pub(super) enum Content {
     Packed,
     Indexed(Index),
-    /// The records cannot be read here. The member gets the whole batch and may fare better.
+    /// The broker cannot decode the records. The member gets the whole batch, in case its client can.
     Opaque,
 }
 
 /// The content of the log at one offset.
 pub(super) enum Slot<'a> {
-    /// No record for members, up to `end`.
+    /// There is no deliverable record before `end`.
     Gap {
         end: Offset,
     },

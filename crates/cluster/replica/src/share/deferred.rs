@@ -149,8 +149,8 @@ impl SharePartition {
 }
 
 impl Rules {
-    /// Returns the pause before the retry of a run that was released or timed out. Records that come back together get
-    /// the same jitter.
+    /// Returns the pause before the retry of a run that was released or timed out. All records of the run get the same
+    /// jitter.
     pub(super) fn pause(&self, run: &Run, now: Duration) -> Option<Duration> {
         let backoff = self.backoff?;
         let mut hasher = DefaultHasher::new();
@@ -160,8 +160,8 @@ impl Rules {
         Some(if chronik_types::planted!(RetryEarly) { pause / 2 } else { pause })
     }
 
-    /// Returns when a stored pause ends. The former leader's clock may have been wrong, so it lasts no longer than the
-    /// longest that the group can have now.
+    /// Returns when a stored pause ends. The former leader's clock may have been wrong, so the pause is capped at the
+    /// group's current maximum backoff.
     pub(super) fn rest_of_pause(&self, retry_at: Millis, now: Clocks) -> Option<Duration> {
         if chronik_types::planted!(ForgetPauses) {
             return None;

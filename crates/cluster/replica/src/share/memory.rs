@@ -20,7 +20,7 @@ pub(super) struct Cap {
 }
 
 impl SharePartition {
-    /// Estimates the memory for runs and keys. Returns `None` if the group defers nothing, so that its window bounds it.
+    /// Estimates the memory for runs and keys. `None` if the group defers nothing: its window then bounds the memory.
     pub fn deferral_memory(&self) -> Option<usize> {
         let keys = self.order.as_ref().map_or(0, |order| order.key_bytes);
         self.defers().then(|| self.runs.count().max(self.unfinished() as usize) * RUN_BYTES + keys)

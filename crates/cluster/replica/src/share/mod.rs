@@ -8,8 +8,8 @@
 //!     +--release, timeout-+
 //! ```
 //!
-//! Invariants: a record has at most one holder. A record that came back is not delivered again, and its dead letter is
-//! not written, until that state is durable. The start offset moves only over records that are durably finished. A
+//! Invariants: a record has at most one holder. After a release, reject or timeout, a record is neither redelivered nor
+//! dead-lettered until its new state is durable. The start offset moves only over records that are durably finished. A
 //! record is finished without a member's acknowledgement only if it has used up its attempts or is not in the log, or
 //! if an administrator cancels it.
 //!
@@ -281,7 +281,7 @@ impl SharePartition {
         std::mem::take(&mut self.tally)
     }
 
-    /// Whether records are or may be deferred. Pauses outlast the setting that has caused them.
+    /// Whether records are or may be deferred. Existing pauses remain after backoff is switched off.
     fn defers(&self) -> bool {
         self.rules.defers() || self.has_deferred()
     }

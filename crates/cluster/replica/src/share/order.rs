@@ -52,7 +52,7 @@ pub(super) struct Key {
     pub(super) offsets: VecDeque<Offset>,
 }
 
-/// The locks that the former leader may have given. Members may still hold records before `end`, at most until `until`.
+/// The locks that the former leader may have granted. Members may hold records before `end` until `until` at most.
 pub(super) struct FormerLocks {
     pub(super) end: Offset,
     pub(super) until: Duration,

@@ -10,9 +10,9 @@ use chronik_types::{Millis, Offset};
 use super::runs::{RecordState, Run, Storage, len};
 use super::{Clocks, DeadRange, SharePartition};
 
-/// A group that defers records stores every finished record as archived with this delivery count, which the coordinator
-/// prefers over any other. All offsets between two unfinished records are then one run and one state batch, however far
-/// apart those are.
+/// A group that defers records stores every finished record as archived with this delivery count, which overrides any
+/// other count at the coordinator. All offsets between two unfinished records then form one run and one state batch, no
+/// matter how many they are.
 pub(super) const FINISHED_COUNT: i16 = i16::MAX;
 
 /// The content of one WriteShareGroupState.
@@ -59,7 +59,7 @@ impl SharePartition {
         Some(StateChange { start_offset, delivery_complete_count, batches })
     }
 
-    /// Takes the outcome of the write in flight.
+    /// Applies the outcome of the write in flight.
     pub fn end_write(&mut self, is_durable: bool) {
         assert!(self.is_writing, "only a write that has begun ends");
         self.is_writing = false;

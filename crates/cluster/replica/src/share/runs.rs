@@ -1,7 +1,7 @@
 //! The delivery state of a share partition's offsets, kept as runs: ranges whose offsets all have the same state.
 //!
 //! The runs cover `start..end` without gaps, and neighbours differ. A batch that is acquired and accepted as a whole is
-//! one run throughout, so work and memory follow the number of decisions and not the number of records.
+//! one run throughout, so work and memory grow with the number of state changes and not with the number of records.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -97,7 +97,7 @@ impl Run {
     }
 }
 
-/// How many offsets are in the states that call for action, so that asking needs no scan.
+/// Running counts of the offsets in each state of interest, which avoid scanning the runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Totals {
     /// Offsets that are acquirable, or will be when they are durable.
@@ -132,7 +132,7 @@ impl Totals {
     }
 }
 
-/// The first offsets of the runs that call for action, so that finding such a run needs no scan.
+/// The first offsets of the runs that are acquirable, unwritten, being written or paused, for lookups without a scan.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Index {
     acquirable: SortedSet<Offset>,
@@ -223,7 +223,7 @@ impl Runs {
             .filter(|(range, _)| !range.is_empty())
     }
 
-    /// Returns the run that has `offset`.
+    /// Returns the run that contains `offset`.
     pub(super) fn at(&self, offset: Offset) -> Option<&Run> {
         self.by_first.range(..=offset).next_back().map(|(_, run)| run).filter(|run| run.end > offset)
     }

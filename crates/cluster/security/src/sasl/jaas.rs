@@ -157,7 +157,7 @@ fn expand(mut value: &str, properties: &SortedMap<String, String>) -> Option<Str
 
 #[derive(PartialEq, Eq)]
 enum Token {
-    /// A word, or a text without its quotes.
+    /// A word, or a quoted string without its quotes.
     Text(String),
     Sign(char),
 }

@@ -35,7 +35,7 @@ pub enum Mechanism {
     Plain,
     /// Proof of a password without sending it (RFC 5802, RFC 7677).
     Scram(Hash),
-    /// A token that an identity provider has given (RFC 7628).
+    /// A token issued by an identity provider (RFC 7628).
     OauthBearer,
 }
 

@@ -1,4 +1,4 @@
-//! PLAIN (RFC 4616): authorization id, user name and password, separated by zeros.
+//! PLAIN (RFC 4616): authorization id, user name and password, separated by NUL bytes.
 
 use super::{Accounts, Failed, Identity, Step, check_authorization};
 use crate::Principal;

@@ -28,8 +28,8 @@ impl Certificate<'_> {
     }
 }
 
-/// Whether `host` matches a certificate's name pattern, ignoring case. The pattern's first label may have a wildcard
-/// for all or a part of itself: `*.example`, `kafka-*.example`.
+/// Whether `host` matches a certificate's name pattern, ignoring case. The pattern's first label may be a wildcard or
+/// contain one: `*.example`, `kafka-*.example`.
 fn matches_host(pattern: &str, host: &str) -> bool {
     let pattern = pattern.to_ascii_lowercase();
     let host = host.to_ascii_lowercase();

@@ -1,5 +1,5 @@
 //! PEM as Kafka reads it: a private key (PKCS #8, encrypted or not; PKCS #1 and SEC 1 too) and certificates, in any
-//! order. Line ends may be spaces, since the text may come out of a line of `server.properties`.
+//! order. Spaces may replace line breaks, since the text may come from a single line of `server.properties`.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

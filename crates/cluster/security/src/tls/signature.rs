@@ -1,6 +1,7 @@
 //! Public keys and signatures, of certificates and of TLS handshakes.
 //!
-//! Java accepts SHA-1 and RSA keys from 1024 bits on. Here they are [`SignatureError::Weak`] unless they are allowed.
+//! Java accepts SHA-1 signatures and RSA keys as short as 1024 bits. Here, SHA-1 and RSA keys below 2048 bits fail with
+//! [`SignatureError::Weak`], unless `chronik.ssl.allow.weak.certificates` is set.
 
 use aws_lc_rs::rsa::{KeySize, RsaPssSaltLength, RsaSignaturePadding};
 use aws_lc_rs::signature::{self, RsaParameters, VerificationAlgorithm};
@@ -240,7 +241,7 @@ fn pss_parameters(mut identifier: Der<'_>) -> Result<Algorithm, Malformed> {
     Ok(Algorithm::Pss(hash, salt.try_into().map_err(|_| Malformed)?))
 }
 
-/// Returns the size of an `RSAPublicKey`.
+/// Returns the size in bits of the modulus of an `RSAPublicKey`.
 fn modulus_bits(key: &[u8]) -> Result<usize, Malformed> {
     let modulus = Der(key).enter(SEQUENCE)?.content(INTEGER)?;
     let first = modulus.iter().position(|byte| *byte != 0).ok_or(Malformed)?;

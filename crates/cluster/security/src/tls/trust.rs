@@ -1,11 +1,11 @@
-//! Whether a peer's certificate is trusted: the one verifier for clients and servers.
+//! Decides whether a peer's certificate is trusted. The same verifier checks clients and servers.
 //!
 //! Stores and certificates were made for Kafka, so the rules are those of Java's `PKIXValidator` and
 //! `EndEntityChecker`, not those of the public web:
 //!
 //! - A certificate that is itself in the trust store is trusted as it is. That does not make it an issuer.
-//! - Every issuer, in the store or sent by the peer, must be a CA. Version 1 cannot say so, and counts as a CA only if
-//!   it is a self-issued certificate in the store.
+//! - Every issuer, in the store or sent by the peer, must be a CA. A version 1 certificate has no CA flag, so it counts
+//!   as a CA only if it is self-issued and in the store.
 //! - The peer's own certificate may have any version, and may say `CA:TRUE`.
 //! - The period of validity and the path length of a certificate in the store are not checked; its name constraints
 //!   are.

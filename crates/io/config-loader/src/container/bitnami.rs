@@ -1,8 +1,8 @@
 //! The variables and files that only Bitnami's image has.
 //!
-//! That image derives SASL and TLS settings from variables of its own. It has a well-known default password, and asks
-//! for client certificates unless told not to. Chronik neither creates such logins nor drops such a check: the node
-//! stops, and prints the Kafka settings to add. Those lines never contain a password.
+//! That image derives SASL and TLS settings from variables of its own. By default it creates users with a well-known
+//! password, and requires client certificates. Chronik must neither create such users nor silently skip that check. So
+//! the node refuses to start, and prints the Kafka settings to add. The printed lines never contain a password.
 
 use std::path::{Path, PathBuf};
 
@@ -48,7 +48,8 @@ const SCRIPTS_DONE: &str = "/bitnami/kafka/.user_scripts_initialized";
 pub(super) fn owns(variables: &SortedMap<String, String>) -> bool {
     let is_typical = |name: &String| name.starts_with("KAFKA_CFG_") || name == "ALLOW_PLAINTEXT_LISTENER";
     let has = |name: &str| variables.contains_key(name);
-    // Bitnami's image required `ALLOW_PLAINTEXT_LISTENER` for an unencrypted listener, until it required its roles.
+    // Older Bitnami images require `ALLOW_PLAINTEXT_LISTENER` for an unencrypted listener, and newer ones require
+    // `KAFKA_CFG_PROCESS_ROLES`. So a file that advertises listeners without either is probably for another image.
     let is_for_others = has("KAFKA_PROCESS_ROLES")
         || (has("KAFKA_ADVERTISED_LISTENERS") || has("KAFKA_ADVERTISED_HOST_NAME"))
             && !has("ALLOW_PLAINTEXT_LISTENER");

@@ -22,10 +22,11 @@ const PLACES: [&str; 6] =
     [OWN, BITNAMI, CONFLUENT, "/tmp/kafka-logs", "/tmp/kraft-combined-logs", "/kafka/kafka-logs"];
 pub(super) const META: &str = "meta.properties";
 pub(super) const METADATA_LOG: &str = "__cluster_metadata-0";
-/// The variable that lets a node format its directory although another one holds data.
+/// The variable that lets a node format its directory although another directory holds data.
 const OVERRIDE: &str = "CHRONIK_IGNORE_OTHER_DATA";
 
-/// Returns the default of `log.dirs`: the place that holds data, or else one on a volume that the user has mounted.
+/// Returns the default for `log.dirs`: the known directory that holds data, or else a known directory on a volume
+/// that the user has mounted, or else the image's own default.
 pub(super) fn default_dir(container: &Container) -> Result<String> {
     match &places_with_data()?[..] {
         [] => {}

@@ -1,5 +1,5 @@
-//! The settings that the image `chronik-compat` derives for a compose service that names no quorum. The node becomes a
-//! broker and its own controller.
+//! The settings that the image `chronik-compat` derives for a compose service that configures no quorum. The node
+//! becomes a broker and its own controller.
 
 use anyhow::{Result, bail};
 
@@ -8,13 +8,13 @@ use crate::settings::{Origin, Settings};
 
 /// Variables of wurstmeister's image that are not read as keys. The image's start script creates the topics.
 pub(super) const VARIABLES: [&str; 2] = ["KAFKA_ADVERTISED_HOST_NAME", "KAFKA_CREATE_TOPICS"];
-/// Variables of wurstmeister's image that give a value through a command.
+/// Variables that hold a shell command, which wurstmeister's image runs to compute a setting. Chronik rejects them.
 const COMMANDS: [&str; 4] = ["BROKER_ID_COMMAND", "HOSTNAME_COMMAND", "PORT_COMMAND", "RACK_COMMAND"];
 /// The first port tried for the controller. It is not 9093, because compose files written for ZooKeeper often use that
 /// and the next ports for brokers.
 const CONTROLLER_PORT: u16 = 9190;
 
-/// Adds the node's id, its listeners and its quorum, as far as they are not set.
+/// Adds defaults for the node's id, its listeners and its quorum, including a controller listener if it has none.
 pub(super) fn add(container: &Container, settings: &mut Settings) -> Result<()> {
     let variable = |name: &str| container.variables.get(name).map(String::as_str);
     if let Some(name) = COMMANDS.into_iter().find(|name| variable(name).is_some()) {

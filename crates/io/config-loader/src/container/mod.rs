@@ -45,13 +45,13 @@ const SENSITIVE_PARTS: &str = "ssl sasl authoriz super.users acl principal log.d
 
 /// The container that this process runs in.
 pub(crate) struct Container {
-    /// Whether the image is `chronik-compat`. Only that one has defaults that are less safe than Chronik's own.
+    /// Whether the image is `chronik-compat`, the only image with defaults that are less safe than Chronik's own.
     is_compat: bool,
     /// Whether the container was set up for Bitnami's image.
     is_bitnami: bool,
-    /// The configuration file that the command line names.
+    /// The configuration file given on the command line.
     named_file: Option<PathBuf>,
-    /// The configuration file, if the command line names none and one is mounted.
+    /// The mounted configuration file, if no file is given on the command line.
     pub(crate) file: Option<PathBuf>,
     /// The variables that are not empty.
     variables: SortedMap<String, String>,
@@ -131,8 +131,8 @@ impl Container {
                 continue;
             }
             if is_known && has_other_prefix {
-                // The former image is only inferred. A wrong guess must not drop a login or delete records, so such a
-                // setting is refused, where any other is ignored with a warning.
+                // The former image is only inferred, and a wrong guess must not disable authentication or delete
+                // records. So sensitive settings are rejected, and all others are ignored with a warning.
                 let setting = format!("{key}={value}").to_lowercase();
                 let is_sensitive = SENSITIVE_PARTS.split(' ').any(|part| setting.contains(part));
                 match self.variables.get(&usual) {
@@ -288,7 +288,7 @@ impl Container {
         }
     }
 
-    /// Returns an error that ends with the lines that give these keys these values.
+    /// Returns an error that states `why`, followed by the lines that the user must add to apply `settings`.
     fn refusal(&self, why: &str, settings: &[(impl AsRef<str>, impl AsRef<str>)]) -> Error {
         let settings = settings.iter().map(|(key, value)| (key.as_ref(), value.as_ref()));
         let is_for_file = self.is_bitnami && settings.clone().all(|(key, _)| key != "cluster.id");

@@ -1,8 +1,8 @@
 //! Makes a container's node run as the user who owns its data, so that Kafka can still write to all of it afterwards.
 //!
-//! A process that runs as root switches to that user. Any other user who does not fit is refused, with the line to add
-//! to the compose file. No file's owner is ever changed. Since the node's user can modify the data directory, no file
-//! or link that this user may have put there can make the node stay root.
+//! A process that runs as root switches to that user. Under any other unsuitable user, the node exits and prints the
+//! line to add to the compose file. File ownership is never changed. The node's user can modify the data directory, so
+//! only files and links that root owns are trusted when deciding whether to stay root.
 
 use std::fmt;
 use std::fs::Metadata;
@@ -50,7 +50,7 @@ impl fmt::Display for User {
 /// Returns if this process runs as the right user for `dir`, and otherwise re-executes the program as that user.
 /// `for_new` is the user that root prefers to become if `dir` has no data yet; with `None` it stays root.
 pub(super) fn become_owner(dir: &Path, for_new: Option<User>) -> Result<()> {
-    // The quorum's state is replaced at each election, so it tells who has run the node last.
+    // `quorum-state` is replaced at each election, so its owner is the user who last ran the node.
     let written = [dir.join(METADATA_LOG).join("quorum-state"), dir.join(META)];
     let writer =
         written.iter().find_map(|file| file.symlink_metadata().ok()).map(|file| User::owner_of(&file));
@@ -59,7 +59,7 @@ pub(super) fn become_owner(dir: &Path, for_new: Option<User>) -> Result<()> {
     if own != ROOT {
         let owner = writer.unwrap_or(User::owner_of(&found));
         // Files written by this user could lock Kafka's user out. That cannot happen in Chronik's own directory:
-        // Kafka's images never use it, and on Kubernetes changing users write to it through a group.
+        // Kafka's images never use it, and on Kubernetes different users share it through group permissions.
         let locks_out = writer.is_some() && owner.id != ROOT && !dir.starts_with(OWN);
         let is_denied = access(nearest, Access::WRITE_OK) == Err(Errno::ACCESS);
         return if owner.id != own && (locks_out || is_denied) {
@@ -106,7 +106,7 @@ pub(super) fn exists(path: &Path) -> Result<bool> {
     Ok(result.is_ok())
 }
 
-/// Returns `path`, or the nearest directory above it that can be seen.
+/// Returns `path` or its nearest ancestor whose metadata can be read, along with that metadata.
 fn nearest(path: &Path) -> Option<(&Path, Metadata)> {
     path.ancestors().find_map(|path| Some((path, path.metadata().ok()?)))
 }

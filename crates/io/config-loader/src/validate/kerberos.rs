@@ -1,4 +1,4 @@
-//! Checks that a listener with GSSAPI has a keytab and rules with which clients can log in. No KDC is asked.
+//! Checks that a GSSAPI listener's keytab and principal mapping rules let clients log in. No KDC is contacted.
 
 use anyhow::{Error, Result, anyhow};
 use chronik_config::{Endpoint, SaslConfig, Severity};
@@ -52,7 +52,7 @@ fn check_acceptor(report: &mut Report<'_>, prefix: &str) -> Result<()> {
     Ok(())
 }
 
-/// Warns if other nodes, which know this one as `advertised`, would ask for a ticket that it cannot accept.
+/// Warns if this node's principal does not match the host in `advertised`, for which other nodes request tickets.
 pub(super) fn check_host(report: &mut Report<'_>, advertised: &Endpoint) {
     let Ok((krb5, entry)) = settings(&report.security.sasl) else { return };
     let own = entry.principal.and_then(|text| Name::parse(&text, krb5.default_realm()).ok());

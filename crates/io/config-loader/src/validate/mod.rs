@@ -48,7 +48,7 @@ pub fn validate(layers: &Layers<'_>, open: &[OpenListener]) -> Vec<Finding> {
             message: error.to_string(),
         });
     }
-    // Go on after the error above, to report the other findings too. If the dynamic listener settings are invalid,
+    // Continue after the error above, to report the other findings too. If the dynamic listener settings are invalid,
     // check the listeners of the configuration file, since those then apply.
     let node = resolved.map(|(node, listeners)| NodeConfig { listeners, ..node });
     let Ok(node) = node.or_else(|_| NodeConfig::resolve(layers.file)) else { return findings };
@@ -127,7 +127,7 @@ pub fn at_start(file: &SortedMap<String, String>) -> Result<()> {
     Ok(())
 }
 
-/// Refuses a setting for the audit log or the console that would have no effect, since an operator relies on it.
+/// Rejects an audit log or console setting whose prerequisite is missing, since it would silently have no effect.
 fn check_prerequisites(node: &NodeConfig) -> Option<Finding> {
     let message = if !node.audited_reads.is_empty() && node.audit_log.is_none() {
         "chronik.audit.reads needs an audit log: set chronik.audit.log"

@@ -1,4 +1,4 @@
-//! Formats the findings about a listener, and adds them to those of the node.
+//! Formats the errors and warnings (findings) about a listener, and adds them to the node's list of findings.
 
 use std::io;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Finds and reads the files of Kerberos: `krb5.conf`, keytabs and the user's ticket cache.
+//! Finds and reads the Kerberos files: `krb5.conf`, keytabs and the user's ticket cache.
 
 use std::fmt::Write;
 use std::fs;
@@ -13,8 +13,8 @@ const SYSTEM_FILE: &str = "/etc/krb5.conf";
 /// How deep `include` lines may be nested.
 const DEPTH_MAX: usize = 5;
 
-/// Returns the text of `krb5.conf` with the files that it includes. The file is the one that
-/// `-Djava.security.krb5.conf` or else `KRB5_CONFIG` names, or `/etc/krb5.conf` if that exists.
+/// Returns the text of `krb5.conf` with its includes expanded. The path comes from `-Djava.security.krb5.conf`, or
+/// else from `KRB5_CONFIG`. The default is `/etc/krb5.conf`, if that file exists.
 ///
 /// # Errors
 /// One of these files cannot be read.
@@ -66,7 +66,7 @@ fn include(path: &Path, depth: usize, text: &mut String) -> Result<()> {
     Ok(())
 }
 
-/// Returns the files that `includedir` takes, in order. It skips backups and hidden files.
+/// Returns the files that an `includedir` line includes, sorted by name. Skips backups and hidden files.
 fn files_in(dir: &str) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(dir)? {

@@ -24,7 +24,7 @@ use network::Kdcs;
 
 pub use renewal::Settings;
 
-/// The time until a failed renewal is repeated, and the least age at which a refused ticket is replaced.
+/// The delay before a failed renewal is retried, and the minimum age at which a rejected ticket is replaced.
 const RETRY_MS: i64 = 5000;
 /// How long the renewal of an expired ticket is still tried. After that, the target is probably gone.
 const EXPIRED_KEPT_MS: i64 = 600_000;
@@ -78,7 +78,7 @@ impl OwnTickets {
         listener.protocol.has_sasl() && *listener.sasl.own_mechanism == *Mechanism::Gssapi.name()
     }
 
-    /// Checks the settings and the keytab without asking a KDC. Returns the own principal, if the settings name it.
+    /// Checks the settings and the keytab without contacting a KDC. Returns this process's principal, if configured.
     ///
     /// # Errors
     /// The settings are invalid or name no service, or the keytab is unreadable or has no key for the principal.
@@ -112,7 +112,7 @@ impl OwnTickets {
     /// Returns a ticket for `target`, which it gets or replaces if necessary. Blocks.
     ///
     /// # Errors
-    /// No new ticket can be had, and none is held.
+    /// No new ticket can be obtained, and no unexpired ticket is cached.
     pub fn get(&self, sasl: &SaslConfig, target: &str) -> Result<Ticket> {
         self.refresh(sasl, target).or_else(|error| self.held(target).ok_or(error))
     }
@@ -132,7 +132,7 @@ impl OwnTickets {
         outcomes
     }
 
-    /// Has a ticket replaced soon, because `target` has refused it. Its keys may have changed.
+    /// Schedules an early replacement of the ticket that `target` has rejected. The target's keys may have changed.
     pub fn refused(&self, target: &str) {
         if let Some(held) = self.held.lock().get_mut(target) {
             held.due = held.due.min(Millis(held.obtained.0 + RETRY_MS));
@@ -239,8 +239,8 @@ fn log_in(network: &mut Kdcs<'_>, entry: &Krb5Entry, client: &Name) -> Result<Ti
     Ok(kdc::log_in(network, krb5, client, proof)?)
 }
 
-/// Returns the ticket from the ticket cache. If it is no newer than `old`, the ticket that is due for replacement, this
-/// tries to renew `old` instead, without writing to the cache.
+/// Returns the ticket from the ticket cache. `old` is the ticket that is due for replacement. If the cached ticket is
+/// no newer, tries to renew `old` instead, without writing to the cache.
 fn from_cache(
     network: &mut Kdcs<'_>,
     entry: &Krb5Entry,
@@ -262,8 +262,8 @@ fn from_cache(
     Ok(ticket)
 }
 
-/// Returns the principals that the service of `target` may have, in the order in which to ask for them. A host name
-/// without a dot may lack its domain.
+/// Returns the candidate service principals for `target`, in the order in which to try them. A host name without a dot
+/// is also tried with the default domain appended.
 fn services(target: &str, entry: &Krb5Entry, krb5: &Krb5Conf, own_realm: &str) -> Result<Vec<Name>> {
     if target.contains('@') {
         return Ok(vec![Name::parse(target, None).map_err(Error::msg)?]);

@@ -17,7 +17,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub type Settings = Arc<dyn Fn() -> Option<Arc<ListenerSecurity>> + Send + Sync>;
 
 impl OwnTickets {
-    /// Starts the thread unless it runs. It ends when the tickets are dropped.
+    /// Starts the renewal thread unless it is already running. The thread exits when the tickets are dropped.
     ///
     /// # Errors
     /// The thread cannot be started.

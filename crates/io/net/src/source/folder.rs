@@ -1,4 +1,4 @@
-//! The secrets folder: the only place whose files the client settings of a mirror may name.
+//! The secrets folder (`chronik.mirrors.secrets.dir`). A mirror's client settings may only refer to files in it.
 //!
 //! A path is checked as text before the disk is accessed, so that errors reveal nothing about files outside the folder.
 //! Symbolic links are followed only if they stay within the folder, as those of a mounted Kubernetes Secret do.

@@ -1,7 +1,7 @@
-//! Connects a broker to the source of a mirror, with the client settings that the mirror has.
+//! Connects a broker to a mirror's source cluster, using the mirror's client settings.
 //!
 //! Whoever may create a mirror writes those settings, and chooses the server that gets the credentials. The settings
-//! can therefore use nothing of the node but its secrets folder and, for MSK, its AWS credentials. They are read again
+//! may therefore use only the node's secrets folder and, for MSK, the node's AWS credentials. They are read again
 //! for every connection, on a thread that may block. Tokens and tickets are kept for as long as the resolved settings
 //! stay the same.
 
@@ -92,7 +92,7 @@ async fn connect(
 }
 
 impl Source {
-    /// Reads the settings, and returns the identity for a connection to `host`, with its login if that is IAM. Blocks.
+    /// Reads the settings. Returns the identity for connecting to `host`, and a signed login if IAM is used. Blocks.
     fn prepare(&mut self, host: &str) -> Result<(Arc<Identity>, Option<msk::Login>)> {
         let Settings { security, iam } =
             Settings::read(&self.client, Folder(self.allowed.secrets_dir.as_deref()))?;
@@ -111,7 +111,7 @@ impl Source {
 struct SourceLink {
     link: Box<dyn Link>,
     used_at: Instant,
-    /// Whether a response has arrived that is not the login's.
+    /// Whether the first response after the SASL exchange has arrived.
     is_logged_in: bool,
 }
 

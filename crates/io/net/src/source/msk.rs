@@ -1,8 +1,8 @@
 //! The IAM login of Amazon MSK: OAUTHBEARER, with a token that is signed for each connection.
 //!
-//! Whoever receives a token can use it at any MSK cluster of its region for 15 minutes. So one that is signed with the
-//! node's own credentials goes only to MSK's brokers, or to hosts that the node's configuration lists. A name under
-//! amazonaws.com is not enough, since every rented machine has one.
+//! Whoever receives a token can use it at any MSK cluster of its region for 15 minutes. So a token signed with the
+//! node's own credentials is sent only to MSK's brokers, or to hosts that the node's configuration lists. A host name
+//! under amazonaws.com is not enough, since anybody can get one by starting an EC2 instance.
 
 use std::time::{Duration, Instant};
 
@@ -19,7 +19,7 @@ use crate::sigv4::AwsKeys;
 
 /// The package of the callback handlers in AWS's library for Java clients.
 const PACKAGE: &str = "software.amazon.msk.auth.iam.";
-/// Options of that library which select another identity than the node's.
+/// Options of AWS's Java library that select an identity other than the node's.
 const UNSUPPORTED: [&str; 2] = ["awsRoleArn", "awsProfileName"];
 /// How long the node's credentials are kept. AWS replaces them at least five minutes before they expire.
 const KEYS_KEPT: Duration = Duration::from_mins(1);

@@ -1,8 +1,8 @@
 //! Checks the client settings of a mirror, resolves their references, and confines their files to the secrets folder.
 //!
 //! Only the TLS and SASL keys are read, and an unknown one among them is an error. All other keys are ignored, and
-//! never named in an error: they are either meant for producers and consumers, or are pieces of a multi-line value,
-//! perhaps a secret, that lacks a backslash.
+//! never appear in an error. They are either producer and consumer settings, or fragments of a multi-line value whose
+//! continuation backslash is missing, and that value may be a secret.
 
 use anyhow::{Context, Result, bail, ensure};
 use chronik_config::{Concern, Key, ListenerSecurity, Scope, concern, find};
@@ -19,7 +19,7 @@ const OF_CLIENTS: [&str; 3] = ["security.protocol", "sasl.mechanism", "sasl.oaut
 const CLIENT_ID: &str = "sasl.oauthbearer.client.credentials.client.id";
 const TOKEN_URL: &str = "sasl.oauthbearer.token.endpoint.url";
 const TOKEN_WAIT_MS_MAX: u64 = 60_000;
-/// Kerberos options that enable the use of a file, each with the option that must then name it. Without that, the
+/// Kerberos options that enable the use of a file, each with the option that must then give its path. Otherwise the
 /// node's own keytab or ticket cache would be used.
 const KERBEROS_FILES: [(&str, &str); 2] = [("useKeyTab", "keyTab"), ("useTicketCache", "ticketCache")];
 

@@ -20,12 +20,11 @@ use crate::transport::Transport;
 
 /// The share of the link that responses may use. The rest is for packet headers and the node's own requests.
 const USED_PERCENT: u64 = 90;
-/// One turn has the bytes that the link sends in one second divided by this.
+/// The number of full-size turns per second, which determines the size of a turn.
 const TURNS_PER_SECOND: u64 = 500;
 /// Unused time is saved up to this much, because timers fire late.
 const BURST: Duration = Duration::from_millis(4);
-/// A turn is delayed by at most this many times its own duration to pay off debt, so that followers cannot starve
-/// consumers.
+/// Debt delays a turn by at most this multiple of the turn's duration, so that followers cannot starve consumers.
 const DEBT_FACTOR: u32 = 3;
 /// More debt than this is forgiven.
 const DEBT_MAX: Duration = Duration::from_millis(100);

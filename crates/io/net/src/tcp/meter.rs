@@ -1,7 +1,7 @@
-//! Measures outgoing connections: the round trip, and whether the network holds back their responses.
+//! Measures outgoing connections: their round-trip time, and whether the network is the bottleneck for responses.
 //!
 //! Followers and mirrors both receive their records as responses, so this works whatever runs at the other end. A peer
-//! begins a response only when it has the records. Time spent waiting for the rest of one is therefore the network's.
+//! starts a response only when it has the records, so any wait in the middle of a response is caused by the network.
 
 use std::os::fd::AsFd;
 use std::sync::{Arc, Weak};
@@ -16,9 +16,9 @@ use tokio::net::TcpStream;
 use super::recovery::Recovery;
 use super::{NEAR, SAMPLE_INTERVAL};
 
-/// The measuring period. The reported rate and limit are those of the last period, and expire after two more.
+/// The measurement period. The last period's rate and bottleneck are reported, for up to two more periods.
 const PERIOD: Duration = Duration::from_secs(4);
-/// A shorter delay of packets is not taken for a queue on the link, since the hosts themselves may cause it.
+/// The minimum packet delay that counts as queueing on the link. The hosts themselves may cause shorter delays.
 const QUEUE_DELAY_MIN: Duration = Duration::from_millis(10);
 /// A link counts as losing packets if more than one in this many arrives out of order.
 const OUT_OF_ORDER_RARITY: u32 = 100;
@@ -102,8 +102,7 @@ impl Period {
         } else if self.queued > self.length / 2 || self.out_of_order > self.segments / OUT_OF_ORDER_RARITY {
             Some(Limit::Link)
         } else {
-            // Blame the window only for a far peer. A near one is more likely to be short of processor time, or to be a
-            // proxy.
+            // Blame the TCP window only if the peer is far away. A near peer is more likely CPU-bound, or a proxy.
             (round_trip >= NEAR).then_some(Limit::Window)
         }
     }

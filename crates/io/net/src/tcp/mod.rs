@@ -1,7 +1,7 @@
-//! Fits TCP to the distance of each peer, and measures the network (docs/design/sockets.md).
+//! Tunes each TCP connection for its round-trip time, and measures the network (docs/design/sockets.md).
 //!
-//! A connection consults the kernel only while it is in use, so an idle one costs nothing. Options that a system lacks
-//! are left out: they change only the speed.
+//! A connection queries the kernel only while it is in use, so idle connections cost nothing. Socket options that the
+//! OS does not support are skipped, since they only affect performance.
 
 mod egress;
 mod meter;
@@ -30,11 +30,11 @@ use queue::QueueDelay;
 use recovery::Recovery;
 use window::Window;
 
-/// A peer with a shorter round trip is near. That includes the other zones of a region.
+/// A peer whose round-trip time is below this is *near*. That includes peers in other zones of the same region.
 pub const NEAR: Duration = Duration::from_millis(3);
-/// How often a busy connection reads the kernel's figures.
+/// How often a busy connection samples the kernel's TCP statistics.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
-/// Output up to this size fits any window, and never waits for its turn on the link.
+/// Output up to this size fits into any TCP window, and is sent without rate limiting (see `egress`).
 const SMALL_BYTES: usize = 16 << 10;
 /// A connection to another node breaks when its data or its keep-alive probes stay unacknowledged for this long, as
 /// they do after a pulled cable or with a frozen host.
@@ -61,7 +61,7 @@ impl Network {
     }
 }
 
-/// Probes an idle connection often enough that no firewall forgets it, and breaks it after two silent minutes.
+/// Enables TCP keep-alive, so that firewalls keep an idle connection, and a dead peer is detected after two minutes.
 pub(crate) fn keep_alive(socket: &Socket) -> io::Result<()> {
     let probes = TcpKeepalive::new().with_time(Duration::from_secs(30));
     socket.set_tcp_keepalive(&probes.with_interval(Duration::from_secs(10)).with_retries(9))

@@ -1,7 +1,7 @@
 //! Estimates how long packets wait on the node's own link, from the round trips of near clients.
 //!
-//! A queue on that link delays all clients, so the estimate is the shortest round trip in each period. It counts only
-//! if some client has many bytes in flight, because otherwise a long round trip is caused by a delayed acknowledgement.
+//! A queue on that link delays all clients, so the estimate is the shortest round trip in each period. The estimate is
+//! zero unless some client has many bytes in flight, since a long round trip is otherwise just a delayed ACK.
 
 use std::time::{Duration, Instant};
 
@@ -12,14 +12,14 @@ const PERIOD: Duration = Duration::from_millis(250);
 const LIFETIME: Duration = Duration::from_secs(1);
 /// With this many bytes in flight, the receiver acknowledges without delay.
 pub(super) const IN_FLIGHT_BYTES_MIN: u64 = 64 << 10;
-/// A delay is reported once it has been at least `LONG` for the time `LASTING`.
+/// A delay is reported once it has stayed at or above `LONG` for the duration `LASTING`.
 pub(super) const LONG: Duration = Duration::from_millis(10);
 const LASTING: Duration = Duration::from_secs(3);
 
 #[derive(Default)]
 pub(super) struct QueueDelay {
     period: Option<Period>,
-    /// The delay of the last period, and when that ended.
+    /// The delay measured in the last period, and the end of that period.
     estimate: Option<(Duration, Instant)>,
     long_since: Option<Instant>,
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use chronik_os::TcpInfo;
 use tokio::net::TcpStream;
 
-/// The shortest timeout that is asked for, and the longest delay of an acknowledgement.
+/// The lower bound for the retransmission timeout, and the upper bound for delayed acknowledgements.
 const TIMEOUT_MIN: Duration = Duration::from_millis(5);
 /// The retransmission timeout is at least this many round trips.
 const ROUND_TRIPS: u32 = 2;
@@ -23,7 +23,7 @@ impl Recovery {
     pub(super) fn new(stream: &TcpStream) -> Recovery {
         let is_same_host = super::window::is_same_host(stream);
         if !is_same_host {
-            // The peer may shorten its timeout, and must not take a delayed acknowledgement for a loss.
+            // Acknowledge promptly: the peer may shorten its timeout, and would then mistake a delayed ACK for a loss.
             chronik_os::limit_acknowledgement_delay(stream.as_fd(), TIMEOUT_MIN);
         }
         Recovery { is_settled: is_same_host }

@@ -1,6 +1,6 @@
-//! Sizes the buffers of an accepted connection by its round trip, unless the configuration does.
+//! Sizes the socket buffers of an accepted connection from its round-trip time, unless their sizes are configured.
 //!
-//! A far peer needs a large window. The kernel sizes that one, because a size that we ask for is capped by
+//! A far peer needs a large window. The kernel auto-tunes that buffer, because an explicit size is capped by
 //! `net.core.wmem_max`. A near peer gets a fixed size, since a larger window would only fill the link's queue.
 
 use std::os::fd::AsFd;
@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 
 use super::{NEAR, queue};
 
-/// The buffers of a near client: Kafka's default. Linux doubles such sizes.
+/// The buffer size for a near client, which is Kafka's default. Linux doubles the requested size.
 const NEAR_BYTES: u32 = 100 << 10;
 /// The send buffer of a near follower, whose one connection carries the records of many clients.
 const NEAR_NODE_BYTES: u32 = 512 << 10;
@@ -37,8 +37,8 @@ impl SendBuffer {
         match is_node {
             true if round_trip < NEAR => SendBuffer::Fixed(NEAR_NODE_BYTES),
             true => SendBuffer::Growing { unsent_bytes_max: Some(NODE_UNSENT_BYTES_MAX) },
-            // Allow for the queue delay: a near client that connects while the link is saturated has it in all of its
-            // round trips.
+            // Allow for the queue delay, which inflates every round trip of a near client that connects while the link
+            // is saturated.
             false if round_trip < NEAR + queue_delay * 5 / 4 => SendBuffer::Fixed(NEAR_BYTES),
             false => SendBuffer::OF_LISTENER,
         }

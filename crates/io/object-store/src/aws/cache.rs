@@ -1,4 +1,4 @@
-//! Keeps the credentials of a source, and renews them before they expire.
+//! Caches the AWS credentials from a credentials provider (`Source`), and renews them before they expire.
 //!
 //! Renewal happens within the request that needs the credentials, so there is no background task. If it fails, the old
 //! credentials are used while they are valid.
@@ -17,7 +17,7 @@ use super::source::Source;
 use crate::failure::NoCredentials;
 
 const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
-/// AWS has new credentials at least this long before the old ones expire.
+/// AWS makes new credentials available at least this long before the old ones expire.
 const RENEWAL_MARGIN: Duration = Duration::from_mins(5);
 /// The pause between attempts to renew credentials that are still valid.
 const RENEWAL_BACKOFF: Duration = Duration::from_secs(30);
@@ -29,7 +29,7 @@ type Fetched = Result<Credentials, NoCredentials>;
 
 pub(super) struct Cache {
     source: Source,
-    /// The outcome of the last attempt to fetch credentials, which requests get, and when that attempt ended.
+    /// The cached result of the last fetch, and the time at which that fetch ended.
     last: Mutex<Option<(Fetched, SystemTime)>>,
 }
 
@@ -61,7 +61,7 @@ impl Cache {
     }
 }
 
-/// Asks the source, within a time limit.
+/// Fetches credentials from `source`, with a timeout.
 pub(super) async fn fetch(source: &Source) -> Fetched {
     let error = match tokio::time::timeout(FETCH_TIMEOUT, source.provider.provide_credentials()).await {
         Ok(Ok(keys)) => return Ok(keys),

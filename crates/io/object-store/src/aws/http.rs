@@ -14,7 +14,7 @@ use crate::clients::Connector;
 
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
-/// Returns the configuration of the providers of credentials. They assume roles in `region`.
+/// Returns the configuration for the AWS credentials providers, which assume roles in `region`.
 pub(super) fn sdk_config(connector: &Connector, region: &str) -> ProviderConfig {
     let connector = SharedHttpConnector::new(connector.clone());
     ProviderConfig::without_region()

@@ -31,11 +31,11 @@ pub fn region(config: &S3Config, variables: &Variables) -> String {
     named.map(str::to_owned).or_else(of_profile).unwrap_or_else(|| "us-east-1".to_owned())
 }
 
-/// Fetches the node's credentials, for another service than S3. A role is assumed in `region`.
-/// Blocks, on a blocking thread of a tokio runtime.
+/// Fetches the node's credentials for a service other than S3. Any role is assumed in `region`.
+/// Blocks, and must be called on a blocking thread of a tokio runtime.
 ///
 /// # Errors
-/// Their source is misconfigured, refuses or does not answer.
+/// The credentials provider is misconfigured, rejects the request, or does not respond.
 pub fn node_keys(region: &str) -> Result<AwsKeys> {
     let variables = Variables(jvm::environment());
     let connector = Connector::trusting(variables.get("AWS_CA_BUNDLE"), None, &variables, None)?;

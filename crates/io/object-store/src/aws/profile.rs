@@ -1,6 +1,6 @@
 //! The selected profile in AWS's files `config` and `credentials`.
 //!
-//! `aws-config` parses the files. They are read here, because it would take an unreadable file for an empty one.
+//! `aws-config` only parses the files. This module reads them, since `aws-config` treats an unreadable file as empty.
 
 use std::path::PathBuf;
 
@@ -26,7 +26,7 @@ pub(super) struct File {
 }
 
 impl Profile {
-    /// Reads the profile that the variables name, which must exist, or else the default one.
+    /// Reads the profile selected by `AWS_DEFAULT_PROFILE` or `AWS_PROFILE`, which must exist, or else `default`.
     pub(super) fn read(variables: &Variables) -> Result<Profile> {
         let named = variables.get("AWS_DEFAULT_PROFILE").or(variables.get("AWS_PROFILE"));
         let name = named.unwrap_or("default");

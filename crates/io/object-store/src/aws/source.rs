@@ -1,8 +1,8 @@
 //! Chooses the source of the node's AWS credentials, in the order of AWS's command line (botocore).
 //!
-//! The first source that is configured is the only one that is asked, so a failure never changes the node's identity.
-//! The default chain of `aws-config` would go on to the instance's role after a missing profile or half a pair of keys.
-//! Its providers read further settings, such as their endpoints, from the environment of the process.
+//! Only the first configured source is used, so a failure never changes the node's identity. The default chain of
+//! `aws-config` would instead fall back to the instance role if a profile is missing or a key pair is incomplete.
+//! The providers of `aws-config` read further settings, such as their endpoints, from the process's environment.
 
 use std::path::Path;
 
@@ -27,7 +27,7 @@ type KeyNames = [&'static str; 3];
 const VARIABLE_KEYS: KeyNames = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"];
 const PROFILE_KEYS: KeyNames = ["aws_access_key_id", "aws_secret_access_key", "aws_session_token"];
 const PLUGIN_KEYS: KeyNames = ["aws.access.key.id", "aws.secret.access.key", "aws.session.token"];
-/// The settings of profiles for which a person has to log in.
+/// Profile settings that require an interactive login, and are therefore rejected.
 const INTERACTIVE: [&str; 5] =
     ["sso_session", "sso_start_url", "sso_account_id", "sso_role_name", "login_session"];
 
@@ -64,8 +64,8 @@ impl Source {
         }))
     }
 
-    /// Returns the first source that is configured on this machine, or only considers the `wanted` one. Sends no
-    /// request.
+    /// Returns the first source that is configured on this machine. If `wanted` is set, only that source is
+    /// considered. Sends no request.
     pub(super) fn of_machine(
         wanted: Option<AwsSource>,
         variables: &Variables,
@@ -129,7 +129,7 @@ impl Source {
     }
 }
 
-/// Returns `None` if the profile says nothing about credentials, as when it only has a region.
+/// Returns the profile's credentials provider, or `None` if the profile configures no credentials.
 fn profile_provider(profile: &Profile, sdk: &ProviderConfig) -> Result<Option<Box<dyn ProvideCredentials>>> {
     if profile.get("role_arn").or(profile.get("web_identity_token_file")).is_some() {
         let builder = ProfileFileCredentialsProvider::builder().configure(sdk).profile_name(&profile.name);
@@ -151,7 +151,7 @@ fn profile_provider(profile: &Profile, sdk: &ProviderConfig) -> Result<Option<Bo
     Ok(keys(PROFILE_KEYS, |name| profile.config.settings.get(name))?.map(|keys| Box::new(keys) as _))
 }
 
-/// Looks up a pair of keys. Half a pair is an error.
+/// Looks up an access key id and its secret key. It is an error if only one of the two is set.
 fn keys<'a>(names: KeyNames, get: impl Fn(&'static str) -> Option<&'a str>) -> Result<Option<Credentials>> {
     match names.map(get) {
         [None, None, _] => Ok(None),

@@ -1,7 +1,7 @@
 //! AlterConfigs (33), versions 0-2: the legacy API that replaces a resource's whole configuration.
 //!
-//! v2 is flexible. Keys missing from the request revert to their defaults, except those on which schedules,
-//! tables, validation and queues depend. Otherwise it behaves like IncrementalAlterConfigs.
+//! v2 is flexible. Keys missing from the request revert to their defaults, except the keys of Chronik's own features
+//! (schedules, tables, validation and queues). In all other respects this API behaves like IncrementalAlterConfigs.
 
 use chronik_broker_core::controller::outcome;
 use chronik_config::Grant;

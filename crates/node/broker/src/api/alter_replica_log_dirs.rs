@@ -5,9 +5,11 @@
 //! `REPLICA_NOT_AVAILABLE` or `UNKNOWN_TOPIC_OR_PARTITION`, but the broker remembers the directory and creates the
 //! replica there later.
 //!
-//! Other errors: `INVALID_TOPIC_EXCEPTION` if the name of the future folder would be too long, and else
-//! `LOG_DIR_NOT_FOUND` unless the path is spelled as in DescribeLogDirs, `KAFKA_STORAGE_ERROR` if it or the replica is
-//! offline, and `INVALID_REPLICA_ASSIGNMENT` for a cordoned directory. The client needs `ALTER` on the cluster.
+//! The client needs `ALTER` on the cluster. Other errors:
+//! - `INVALID_TOPIC_EXCEPTION`: the name of the future replica's folder would be too long.
+//! - `LOG_DIR_NOT_FOUND`: the path is not spelled as in DescribeLogDirs.
+//! - `KAFKA_STORAGE_ERROR`: the directory or the replica is offline.
+//! - `INVALID_REPLICA_ASSIGNMENT`: the directory is cordoned.
 
 use std::ffi::OsStr;
 use std::path::PathBuf;

@@ -5,7 +5,7 @@
 //! version gets a v0 response with `UNSUPPORTED_VERSION` and only the range of ApiVersions, so that the client can
 //! retry. During SASL authentication the response is `ILLEGAL_SASL_STATE` and the connection is closed.
 //!
-//! In v5 a client may name the cluster and the broker that it expects, both or neither. If either does not match, a
+//! In v5 a client may send the cluster id and broker id that it expects (both or neither). If either does not match, a
 //! broker answers `REBOOTSTRAP_REQUIRED`. There are two exceptions: a controller's listener does not compare them, and
 //! a broker accepts any node id with the cluster id of a mirror's source, so that the source's clients can switch over.
 //!

@@ -16,7 +16,7 @@ use chronik_wire::Listener;
 
 use crate::context::RequestContext;
 
-/// The most bytes of a call's request. The largest carries an HTTP body of 4 MiB for the schema registry.
+/// The maximum size of a call's request. The largest call carries an HTTP body of 4 MiB for the schema registry.
 const REQUEST_BYTES_MAX: usize = 8 << 20;
 
 super::serve!(ChronikCallRequest => async handle);

@@ -92,9 +92,9 @@ pub(super) fn authorize_dead_letters<'a>(
 /// Authorizes the topic settings that make the brokers copy a topic's records elsewhere. `set` has the keys that the
 /// request sets, with their values.
 ///
-/// A client that names the target of a schedule needs Write on that target. If the topic exists, the client also needs
-/// Read on it, or it could have the records sent to a topic that it can read. Switching a table on for an existing
-/// topic needs Read too, because an external catalog shows the table to others.
+/// Setting a schedule's target (the topic that its records are delivered to) needs Write on the target. If `topic`
+/// already exists, the client also needs Read on `topic`, or it could redirect the records to a topic that it may read.
+/// Enabling a table for an existing topic needs Read too, because an external catalog shows the table to others.
 ///
 /// Errors: `TOPIC_AUTHORIZATION_FAILED`.
 pub(super) fn authorize_target<'a>(

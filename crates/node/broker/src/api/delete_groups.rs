@@ -1,7 +1,7 @@
 //! DeleteGroups (42), versions 0-3.
 //!
 //! Deletes groups without members, and their offsets (KIP-229) or their share state. v2 is flexible. v3 adds
-//! `GROUP_DELETION_FAILED`, which is `UNKNOWN_SERVER_ERROR` before, and an error message, which only that error has.
+//! `GROUP_DELETION_FAILED` with an error message; earlier versions get `UNKNOWN_SERVER_ERROR` instead.
 
 use chronik_coordinator::group::DeleteGroup;
 use chronik_types::acl::Operation;
@@ -18,7 +18,7 @@ const FAILED: &str =
 super::serve!(DeleteGroupsRequest => async handle);
 
 async fn handle(context: RequestContext, request: Request) -> Response {
-    // A repeated name would fail the second time, because the group is gone by then.
+    // Deduplicate the names: a repeated name would fail the second time, because the group is gone by then.
     let groups: IndexSet<_> = request.groups_names.into_iter().collect();
     let version = context.header.version;
     let asked = ask_each(groups.into_iter().collect(), |group_id: Name| {

@@ -1,8 +1,8 @@
 //! DeleteRecords (21), versions 0-2.
 //!
 //! v2 is flexible. Advances the log start offset to the given offset (-1 means the high watermark). An offset above the
-//! high watermark gets `OFFSET_OUT_OF_RANGE`; a topic whose `cleanup.policy` is only `compact` gets `POLICY_VIOLATION`,
-//! as do a mirrored one and a schedule. The response waits until the new start offset is on disk and every live replica
+//! high watermark gets `OFFSET_OUT_OF_RANGE`. Compact-only topics, mirrored topics and schedules (topics for delayed
+//! delivery) get `POLICY_VIOLATION`. The response waits until the new start offset is on disk and every live replica
 //! has adopted it (else `REQUEST_TIMED_OUT`). Segments are deleted by the next retention check.
 
 use std::sync::Arc;

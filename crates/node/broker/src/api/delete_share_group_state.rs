@@ -1,6 +1,6 @@
 //! DeleteShareGroupState (86), version 0: a group coordinator deletes a share partition's state.
 //!
-//! A share partition without state is no error. A deleted topic gets `UNKNOWN_TOPIC_OR_PARTITION`.
+//! Deleting a share partition that has no state succeeds. A deleted topic gets `UNKNOWN_TOPIC_OR_PARTITION`.
 
 use chronik_coordinator::share_state::Delete;
 use chronik_wire::messages::delete_share_group_state_request::PartitionData;

@@ -1,8 +1,8 @@
 //! DescribeDelegationToken (41), versions 1-3: the tokens that the client owns, may renew, or may describe,
 //! with their HMACs.
 //!
-//! With a list of users, only the tokens that one of them owns, has requested or may renew; with an empty list none, as
-//! in Kafka. v2 is flexible, v3 adds the requester of each.
+//! If the request lists users, the response has only the tokens that one of those users owns, has requested or may
+//! renew. An empty list matches no token, as in Kafka. v2 is flexible, v3 adds each token's requester.
 
 use chronik_metadata::records::DelegationTokenRecord;
 use chronik_security::{Principal, token_hmac};

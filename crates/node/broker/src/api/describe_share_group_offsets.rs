@@ -3,8 +3,8 @@
 //! Returns a share group's start offsets from the share coordinator. v1 adds the lag (KIP-1226): the records from the
 //! start offset to the leader's high watermark, less those whose delivery is complete; -1 if that is unknown.
 //!
-//! Without topics, all of the group's partitions that the client may describe are returned. A partition without state,
-//! also of an unknown topic or group, has start offset -1 and no error.
+//! A null topic list selects all of the group's partitions that the client may describe. A partition without state
+//! gets start offset -1 and no error, even if its topic or the group is unknown.
 
 use chronik_broker_core::coordinators::groups::check_share_groups_enabled;
 use chronik_coordinator::group::ListSharePartitions;

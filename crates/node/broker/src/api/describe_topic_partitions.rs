@@ -2,8 +2,8 @@
 //!
 //! Topics are sorted by name and partitions by index. A page holds at most `max.request.partition.size.limit`
 //! partitions, or the client's limit if lower. The cursor names the partition to continue from, and must refer to a
-//! requested topic. An empty topic list means all topics but the change feed. A named topic that does not exist gets a
-//! per-topic error.
+//! requested topic. An empty topic list means all topics except `__meta`, Chronik's metadata change feed. A requested
+//! topic that does not exist gets a per-topic error.
 
 use chronik_metadata::cluster::{META_TOPIC, Partition, Topic, check_topic_name, is_internal_topic};
 use chronik_types::acl::{Operation, ResourceType};

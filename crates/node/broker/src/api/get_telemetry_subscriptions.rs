@@ -1,7 +1,7 @@
 //! GetTelemetrySubscriptions (71), version 0 (KIP-714).
 //!
-//! A client without an instance id is given one. The response names the metrics to push and the interval; if it names
-//! none, the client asks again after the interval. Asking earlier gets `THROTTLING_QUOTA_EXCEEDED`, unless the
+//! A client without an instance id is given one. The response has the push interval and the metrics to push; if it has
+//! no metrics, the client asks again after the interval. Asking earlier gets `THROTTLING_QUOTA_EXCEEDED`, unless the
 //! subscriptions have changed or a push was refused for its subscription id or codec. No ACL is needed, as in Kafka.
 
 use chronik_records::batch::Codec;

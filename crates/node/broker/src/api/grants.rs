@@ -1,6 +1,6 @@
-//! Grants: some settings make the brokers copy records (schedules, tables and dead letters). A grant is a hidden
-//! setting that records the client that last set one of them. That client is the owner, whose ACLs apply to the
-//! copying.
+//! Some topic and group settings make the brokers copy records (schedules, tables and dead letters). The client that
+//! last set such a setting is its *owner*, and the copying is authorized with the owner's ACLs. A *grant* is the hidden
+//! setting that stores the owner.
 
 use chronik_config::stored::Stored;
 use chronik_config::{Grant, GrantKind};
@@ -15,7 +15,7 @@ use crate::context::RequestContext;
 /// Returns the grants to store with an authorized change of a resource's settings. In `changes` and in the result, a
 /// key without a value is removed.
 ///
-/// Errors: `INVALID_CONFIG` if the client names a grant itself.
+/// Errors: `INVALID_CONFIG` if the client tries to set or delete a grant directly.
 pub(super) fn of_change<'a>(
     context: &RequestContext,
     kind: i8,

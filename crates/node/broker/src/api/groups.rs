@@ -97,8 +97,8 @@ pub(super) async fn ask_each<T, F: Future>(subjects: Vec<T>, ask: impl Fn(T) -> 
     answers
 }
 
-/// Answers a request that describes the groups of one protocol, whose three APIs have the same shape but no types in
-/// common. `$call` makes the call for a group id, and `$authorize` checks the topics of a described group.
+/// Implements ConsumerGroupDescribe, ShareGroupDescribe and StreamsGroupDescribe, which have the same shape but no
+/// types in common. `$call` builds the coordinator call for a group id; `$authorize` checks a described group's topics.
 macro_rules! describe_groups {
     ($context:ident, $request:ident, $enabled:path, $call:expr, $authorize:path) => {{
         let mut ids = $request.group_ids;

@@ -1,7 +1,7 @@
 //! InitializeShareGroupState (83), version 0: a group coordinator creates a share partition's state, or resets it.
 //!
-//! A lower state epoch than the stored one gets `FENCED_STATE_EPOCH`. With the stored epoch, and either no start
-//! offset or that of the previous initialization, the request counts as a repetition and changes nothing.
+//! A state epoch below the stored one gets `FENCED_STATE_EPOCH`. A request is treated as a retry, and changes nothing,
+//! if it has the stored epoch and its start offset is unset or the same as in the previous initialization.
 
 use chronik_coordinator::share_state::Initialize;
 use chronik_wire::messages::initialize_share_group_state_request::PartitionData;

@@ -4,7 +4,7 @@
 //! (-3, KIP-734), v8 for the earliest local offset (-4, KIP-405), v9 for the last tiered one (-5, KIP-1005), v11 for
 //! the earliest one pending upload (-6, KIP-1023). v10 adds a timeout for remote lookups (KIP-1075), which gives
 //! `REQUEST_TIMED_OUT`. Searches by time cover the remote and the local part of a log. Until a partition's remote
-//! segments are loaded, those and -5 get `REPLICA_NOT_AVAILABLE`, and -6 gets the offset -1.
+//! segments are loaded, searches by time and -5 get `REPLICA_NOT_AVAILABLE`, and -6 gets the offset -1.
 //!
 //! Timestamp -2 returns the log start offset. -1 returns the upper bound of all lookups: the high watermark, the last
 //! stable offset for `READ_COMMITTED`, or the log end offset for a replica. Replica id -2 is for debugging and is also

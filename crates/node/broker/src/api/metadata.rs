@@ -50,7 +50,7 @@ use crate::reply::Reply;
 
 /// How long a Metadata request waits for automatic topic creation.
 const CREATION_TIMEOUT: Duration = Duration::from_secs(5);
-/// The most partitions of a response that is encoded on the connection's thread.
+/// A response with more partitions than this is encoded on another thread instead of the connection's.
 const INLINE_PARTITIONS_MAX: usize = 2048;
 
 super::serve!(MetadataRequest => async handle);
@@ -224,7 +224,7 @@ async fn create_missing(context: &RequestContext, wanted: &[MetadataRequestTopic
             code => tracing::debug!(topic = %*topic.name, %code, "topic was not created automatically"),
         }
     }
-    // The response is built from this broker's image, so wait until that has the new topics.
+    // The response is built from this broker's image, so wait until the image has the new topics.
     cluster.await_topics(&created, CREATION_TIMEOUT).await;
     forbidden
 }
@@ -302,8 +302,7 @@ pub(super) struct View<'a> {
 }
 
 impl<'a> View<'a> {
-    /// Creates the view for a request's client. `with_operations` tells whether it has asked for its authorized
-    /// operations.
+    /// Creates the view for a request's client. `with_operations` is set if it has asked for authorized operations.
     pub(super) fn new(
         state: &'a ClusterState,
         context: &'a RequestContext,

@@ -97,8 +97,8 @@ mod update_features;
 mod write_share_group_state;
 mod write_txn_markers;
 
-/// Declares a file's API and its handler, as `serve!(HeartbeatRequest => async handle)`. The file then knows the API's
-/// messages as `Request` and `Response`. What follows the arrow is as in [`route`].
+/// Declares a file's API and its handler, as in `serve!(HeartbeatRequest => async handle)`. Also defines the aliases
+/// `Request` and `Response` for the API's messages. The syntax after the arrow is the same as for [`route`].
 macro_rules! serve {
     ($request:ident => $($handler:tt)+) => {
         type Request = chronik_wire::messages::$request;
@@ -108,7 +108,7 @@ macro_rules! serve {
 }
 use serve;
 
-/// Routes a type of request to its handler, which has `async` before it if it may wait.
+/// Routes a request type to its handler. Put `async` before the name of a handler that returns a future.
 ///
 /// With `, else error_code` or `, else error_code, error_message` the handler returns a `Result`. An error is answered
 /// with an empty `Response` that has these fields set.

@@ -3,8 +3,8 @@
 //!
 //! A resource that fails validation gets its error here; the rest of the request goes on to the controller. A
 //! cluster-wide change is validated by the node that receives it. A change to another broker's listeners, TLS or SASL
-//! is rejected as long as it could be sent to that broker instead. Switching a topic's
-//! tiering off is checked here too ([`chronik_tier_service::switch_off`]).
+//! is rejected, unless that broker is fenced and the request came through a controller listener. Disabling a topic's
+//! tiered storage is checked here too ([`chronik_tier_service::switch_off`]).
 //!
 //! The response waits until this node has applied the change, and until the brokers that the request names have
 //! reported their cordoned log directories to the controller, which they do in their heartbeats.
@@ -202,12 +202,12 @@ async fn await_effect(replicas: &Replicas, before: &ClusterState, brokers: &[Nam
     until(|| cluster.images.next(), is_reported).await;
 }
 
-/// Whether another broker has reported the cordoned directories that its dynamic setting names. A fenced or unknown
+/// Whether another broker has reported the cordoned directories listed in its dynamic setting. A fenced or unknown
 /// broker counts as having done so.
 ///
 /// The setting has paths and the report has directory ids, and only that broker can match the two. So a new setting
-/// counts as reported once the report has changed. One that names the same directories in other words runs into the
-/// caller's timeout.
+/// counts as reported once the report has changed. If the new setting only spells the same directories differently,
+/// the report never changes and the caller times out.
 fn has_reported_cordons(before: &ClusterState, now: &ClusterState, id: NodeId) -> bool {
     let Some(broker) = now.broker(id).filter(|broker| !broker.fenced) else { return true };
     let [former, setting] = [before, now].map(|state| {

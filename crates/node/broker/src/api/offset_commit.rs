@@ -73,7 +73,7 @@ pub(super) fn resolve(
     answers
 }
 
-/// Gives the coordinator's codes to the partitions that have no error yet.
+/// Assigns the group coordinator's result `codes`, in order, to the partitions that have no error yet.
 pub(super) fn complete(topics: &mut [OffsetCommitResponseTopic], codes: Result<Vec<ErrorCode>, ErrorCode>) {
     let fallback = codes.as_ref().err().copied().unwrap_or(ErrorCode::UnknownServerError);
     let mut codes = codes.into_iter().flatten();

@@ -44,7 +44,7 @@ async fn handle(context: RequestContext, request: Request) -> Response {
     Response { groups, ..Default::default() }
 }
 
-/// Converts a request before version 8, which names one group.
+/// Converts a single-group request (before version 8) into an entry of the batched format.
 fn only_group(request: Request) -> OffsetFetchRequestGroup {
     let topics = request.topics.map(|topics| {
         let topics = topics.into_iter().map(|topic| OffsetFetchRequestTopics {

@@ -6,9 +6,9 @@
 //! passed. A request that renews locks or closes the session acquires nothing.
 //!
 //! Records are acquired only for a response that is sent at once. In particular a client that is over its
-//! `consumer_byte_rate` gets an empty response, and no delivery attempt is spent. The response lists the partitions
-//! that the request adds or acknowledges in, and those with records or an error. Its first batch is sent even if it
-//! exceeds `max_bytes`.
+//! `consumer_byte_rate` gets an empty response, and no delivery attempt is spent. The response lists a partition if
+//! the request adds it or has acknowledgements for it, or if the partition has records or an error. The first batch is
+//! sent even if it exceeds `max_bytes`.
 
 use std::sync::Arc;
 use std::time::Duration;

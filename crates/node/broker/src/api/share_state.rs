@@ -1,6 +1,6 @@
 //! Shared by the five APIs of the share coordinator (keys 83 to 87), which only brokers send.
 //!
-//! Each needs `ClusterAction` on the cluster, and has its errors by partition. A request without a group id gets an
+//! Each needs `ClusterAction` on the cluster, and reports errors per partition. A request without a group id gets an
 //! empty response. The partitions of a request may belong to different shards; all are submitted before any is awaited.
 
 use chronik_coordinator::share_state::{StateCall, StateRequest};
@@ -14,7 +14,7 @@ use crate::context::RequestContext;
 type ByTopic<T> = Vec<(TopicId, Vec<(PartitionIndex, T)>)>;
 
 /// Submits one call per partition of a group to the share coordinator, and returns the replies in the same order.
-/// `None` stands for an invalid call, and gets `INVALID_REQUEST`.
+/// `None` marks an invalid call, which gets `INVALID_REQUEST`.
 pub(super) async fn ask<C: StateCall>(
     context: &RequestContext,
     group: Name,

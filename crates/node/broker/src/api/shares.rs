@@ -11,7 +11,7 @@ use chronik_wire::TopicKey;
 
 use crate::context::RequestContext;
 
-/// The longest member id, in characters: that of a UUID with hyphens.
+/// The maximum length of a member id in characters, which is the length of a UUID with hyphens.
 const MEMBER_ID_CHARS_MAX: usize = 36;
 
 /// An acknowledgement batch of a request: its partition, its first and last offset, and its types.

@@ -4,8 +4,8 @@
 //! Without `streams.version` 1, or with `streams` missing from `group.coordinator.rebalance.protocols`, the response is
 //! `UNSUPPORTED_VERSION`.
 //!
-//! The broker creates the topology's missing internal topics if the client may create them. A failure is no error: it
-//! is added to the status `MISSING_INTERNAL_TOPICS`, and the next heartbeat tries again.
+//! The broker creates the topology's missing internal topics if the client may create them. If that fails, the
+//! heartbeat still succeeds. The reason is added to the status `MISSING_INTERNAL_TOPICS`, and the next one retries.
 
 use std::time::Duration;
 
@@ -45,7 +45,7 @@ async fn handle(context: &RequestContext, request: Request) -> Result<Response, 
     Ok(response)
 }
 
-/// Checks that the topology names only legal topics of applications, and that the client may describe them.
+/// Checks that the topology's topics have legal names, are not broker-internal, and may be described by the client.
 fn check_topics(context: &RequestContext, topology: &Topology) -> Result<(), GroupError> {
     let topics = topology.subtopologies.iter().flat_map(|of| {
         let internal = of.repartition_source_topics.iter().chain(&of.state_changelog_topics);
@@ -53,7 +53,7 @@ fn check_topics(context: &RequestContext, topology: &Topology) -> Result<(), Gro
     });
     let topics: SortedSet<&Name> = topics.collect();
     let invalid = |message: String| Err(GroupError::with_message(ErrorCode::StreamsInvalidTopology, message));
-    // The change feed is internal too, but an application may read it.
+    // `__meta`, Chronik's metadata change feed, is internal too, but an application may read it.
     if let Some(name) = topics.iter().find(|name| is_internal_topic(name) && ****name != *META_TOPIC) {
         return invalid(format!("The topology names {name}, which is an internal topic."));
     }

@@ -1,6 +1,6 @@
 //! StreamsGroupTopologyDescriptionUpdate (93), version 0 (KIP-1331).
 //!
-//! A member sends it when a heartbeat's response asks for it. Unlike in Kafka, no plugin is needed.
+//! A member sends its topology description when a heartbeat response asks for it. Unlike in Kafka, no plugin is needed.
 
 use chronik_broker_core::coordinators::groups;
 use chronik_coordinator::group::GroupError;

@@ -8,7 +8,7 @@ use chronik_wire::TopicKey;
 
 use crate::context::RequestContext;
 
-/// The topic that a request names.
+/// Looks up a topic by the name or id given in a request.
 ///
 /// Errors: `UNKNOWN_TOPIC_OR_PARTITION` for a name, `UNKNOWN_TOPIC_ID` for an id.
 pub(super) fn find<'a>(state: &'a ClusterState, key: &TopicKey) -> Result<&'a Arc<Topic>, ErrorCode> {
@@ -26,13 +26,13 @@ pub(super) fn name_and_id(key: &TopicKey) -> (Name, TopicId) {
     }
 }
 
-/// Returns the topics listed when a client asks for all. The change feed is only returned when named.
+/// Returns the topics to list when a client asks for all topics. Omits `__meta`, Chronik's metadata change feed.
 pub(super) fn listed(state: &ClusterState) -> impl Iterator<Item = &Arc<Topic>> {
     state.topics().filter(|topic| *topic.name != *META_TOPIC)
 }
 
 /// Returns the addresses of the leaders named in error responses (KIP-951). Without an address, clients may ignore the
-/// leader and refresh their metadata instead. Each API has its own type for them, which `endpoint` makes.
+/// leader and refresh their metadata instead. Each API has its own endpoint type, which `endpoint` constructs.
 pub(super) fn endpoints<E>(
     context: &RequestContext,
     leaders: SortedSet<NodeId>,

@@ -80,7 +80,7 @@ async fn commit(
     let version = context.header.version;
     let verification =
         verify(context, &body.group_id, id, producer, version).await.map_err(|code| match code {
-            // The producer's move from a mirror's source has interrupted the transaction. UNKNOWN_PRODUCER_ID would be
+            // The producer moved here from a mirror's source cluster in mid-transaction. UNKNOWN_PRODUCER_ID would be
             // fatal in this response, and Kafka Streams recovers only from a group error such as ILLEGAL_GENERATION.
             ErrorCode::UnknownProducerId if body.generation_id_or_member_epoch >= 0 => {
                 ErrorCode::IllegalGeneration

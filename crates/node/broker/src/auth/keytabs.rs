@@ -93,7 +93,7 @@ async fn follow(env: Arc<dyn Env>, listener: String, source: Arc<Source>) {
     }
 }
 
-/// Returns a new acceptor, unless `krb5.conf` and the keytab are still those `in_use`.
+/// Returns a new acceptor, or `None` if `krb5.conf` and the keytab still have the contents recorded in `in_use`.
 async fn load(
     env: &dyn Env,
     sasl: &SaslConfig,

@@ -318,7 +318,7 @@ pub(crate) fn check(
     })
 }
 
-/// Returns secret bytes that are the same on all nodes, and change with any of a user's passwords on a listener.
+/// Returns a secret fingerprint of a user's passwords on a listener, which is the same on all nodes.
 /// Returns `None` if the user has no password.
 pub(crate) fn password_stamp(cluster: &Cluster, security: &ListenerSecurity, user: &str) -> Option<Vec<u8>> {
     let image = cluster.image();

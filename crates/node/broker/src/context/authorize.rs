@@ -4,8 +4,8 @@
 //! authorizes everything else: each topic, group or other resource that it touches. Without `authorizer.class.name`
 //! everything is allowed. Denials are logged, with a rate limit.
 //!
-//! A controller that has not read the ACLs yet serves only super users. Others get `NOT_CONTROLLER` instead of a
-//! denial, which they would take for final.
+//! A controller that has not read the ACLs yet serves only super users. Other clients get the retriable
+//! `NOT_CONTROLLER`, because they would treat an authorization error as fatal.
 
 use chronik_broker_core::calls::Caller;
 use chronik_calls::{Arguments, Refusal, Right, Row};
@@ -90,7 +90,7 @@ impl RequestContext {
         self.decide(rules, Action { operation, resource, name }).is_allowed
     }
 
-    /// Whether an ACL denies the client an operation on a topic, as opposed to none allowing it.
+    /// Whether a DENY ACL forbids the client an operation on a topic. A merely missing ALLOW ACL does not count.
     pub(super) fn has_deny_acl(&self, operation: Operation, name: &str) -> bool {
         let Some(rules) = &self.cluster().options.authorizer else { return false };
         let verdict = self.decide(rules, Action { operation, resource: ResourceType::Topic, name });
@@ -185,7 +185,7 @@ impl RequestContext {
         self.may(Operation::Describe, ResourceType::Topic, topic)
     }
 
-    /// Whether a broker's service has sent the request. Without an authorizer this rests on the client id alone, which
+    /// Whether a broker's service has sent the request. Without an authorizer only the client id is checked, which
     /// is enough to stop a tool that replays batches by accident.
     pub(crate) fn is_from_service(&self) -> bool {
         self.header.client_id.starts_with("chronik-") && self.may_act_as_broker()

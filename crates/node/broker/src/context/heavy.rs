@@ -1,6 +1,6 @@
 //! Runs the CPU-bound work of a request on other threads.
 //!
-//! A job waits for its client's turn, is cancelled when the request is dropped, and is charged to the request quota.
+//! A job is queued fairly among clients, is cancelled when the request is dropped, and is charged to the request quota.
 //! All jobs of one request share one time budget.
 
 use std::net::IpAddr;

@@ -51,7 +51,7 @@ pub(crate) struct RequestContext {
     pub(crate) address: IpAddr,
     /// The quota throttle time that this request has incurred.
     pub(crate) throttle: Arc<Throttle>,
-    /// Whether the client uses the HTTP API. If so, `header` is made up, and only selects the quota that applies.
+    /// Whether the client uses the HTTP API. If so, `header` is synthetic, and only selects the quota that applies.
     pub(crate) is_http: bool,
     /// The call that the request carries, if it is a ChronikCall.
     pub(crate) call: Option<&'static Row>,
@@ -87,7 +87,7 @@ impl RequestContext {
         if self.is_http { HTTP } else { self.call.map_or(self.header.api.name(), |row| row.name) }
     }
 
-    /// Returns the client's principal, as a command to the controller names it.
+    /// Returns the client's principal as text, for the `principal` field of a controller command.
     pub(crate) fn asker(&self) -> Option<Name> {
         Some(self.principal.to_string().into())
     }

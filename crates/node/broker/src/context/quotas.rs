@@ -4,7 +4,8 @@
 //! A client over its quota gets its response at once, with a throttle time, and its connection reads and starts no
 //! request until that has passed (KIP-219). Usage is tracked per client, not per connection:
 //!
-//! - A Produce request is charged in full when it starts. A connection's first one waits out the client's throttle.
+//! - A Produce request is charged in full when it starts. The first Produce on a new connection waits until the
+//!   client's existing throttle has ended.
 //! - A Fetch response is charged in full, and is limited to the remaining quota or one batch. While the client is over
 //!   its quota the response is empty, as in Kafka.
 //!

@@ -1,4 +1,4 @@
-//! A request's client, as the hooks of Produce see it.
+//! Implements the traits through which produce hooks check a client's ACLs, charge its quota and run CPU-bound work.
 
 use chronik_broker_core::produce::{Compute, HeavyWork, Sender};
 use chronik_types::acl::Operation;

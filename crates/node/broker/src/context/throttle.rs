@@ -7,7 +7,7 @@ use std::time::Duration;
 #[derive(Debug, Default)]
 pub(crate) struct Throttle {
     ms: AtomicU64,
-    /// The time that its jobs have taken on the threads for heavy work.
+    /// The time that the request's CPU-bound jobs have taken on other threads.
     computed_us: AtomicU64,
     /// Whether the request comes from another node and is exempt from quotas.
     is_exempt: AtomicBool,
@@ -29,7 +29,7 @@ impl Throttle {
         Duration::from_millis(self.ms().cast_unsigned().into())
     }
 
-    /// Returns the throttle time, and clears it, for a request that is held back between its steps.
+    /// Returns the throttle time and resets it. Used by HTTP requests, which sleep for that time between their steps.
     pub(crate) fn take(&self) -> Duration {
         Duration::from_millis(self.ms.swap(0, Ordering::Relaxed))
     }

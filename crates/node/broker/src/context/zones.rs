@@ -46,7 +46,7 @@ pub(crate) struct ZoneTraffic {
 #[derive(Default)]
 struct Period {
     began: Duration,
-    /// The totals when it began.
+    /// The byte totals at the start of the period.
     totals: [[u64; 3]; 3],
     clients: Busiest<Source>,
 }
@@ -95,8 +95,8 @@ impl<K: PartialEq> Busiest<K> {
 }
 
 impl RequestContext {
-    /// Returns the client's zone relative to this broker, from the rack that its request has `named`, or else from its
-    /// address. Returns `None` if this broker has no rack.
+    /// Returns the client's zone relative to this broker. `named` is the rack in the request; if it is empty, the rack
+    /// is derived from the client's address. Returns `None` if this broker has no rack.
     pub(crate) fn zone(&self, named: &str) -> Option<Zone> {
         let own = self.cluster().options.rack.as_deref()?;
         if !named.is_empty() {

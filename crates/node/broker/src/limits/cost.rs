@@ -1,7 +1,7 @@
 //! Estimates, before decoding, whether a request may keep a thread busy for long.
 //!
 //! The cost of a producer's, consumer's or node's request grows with its size. The cost of an admin request also
-//! depends on the cluster's state or on a pattern; since those are rare, all of them count as expensive.
+//! depends on the cluster's state or on a pattern. Admin requests are rare, so all of them count as expensive.
 
 use chronik_wire::ApiKey;
 use chronik_wire::api::Quota;

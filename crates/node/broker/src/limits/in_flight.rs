@@ -3,7 +3,7 @@
 //!
 //! At the limit, large requests and pipelined ones wait to be read; nothing is rejected. A large request reserves its
 //! whole size before it is read, or two half-read ones could deadlock. Unusually large requests are only admitted while
-//! less than half of the limit is in use, so that ones that never complete delay only each other.
+//! less than half of the limit is in use. If such requests never finish arriving, they delay only each other.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -2,9 +2,9 @@
 //!
 //! librdkafka stops fetching for a whole second when its queue is full (`fetch.queue.backoff.ms`), but a fast
 //! application drains the queue in a fraction of that, so a faster broker only means more idle time. Such a pause
-//! reveals the application's rate: since the previous pause it has consumed everything sent but one queue. Later
-//! fetches are delayed to about that rate. The rate is never below what the consumer achieved with the pause, it rises
-//! over time, and pacing ends when the consumer catches up.
+//! reveals the application's rate: since the previous pause it has consumed all that was sent, minus one full queue.
+//! Later fetches are delayed to about that rate, so that the queue does not fill. The rate is never below what the
+//! consumer achieved with the pause, and rises over time. Pacing ends when the consumer catches up.
 
 use std::ops::Range;
 use std::time::Duration;

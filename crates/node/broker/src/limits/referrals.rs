@@ -1,5 +1,5 @@
-//! Remembers which partitions a leader has referred to followers on one connection (KIP-392), so that the leader serves
-//! the consumer itself if the referral fails.
+//! Tracks, per connection, the partitions for which the leader has *referred* the consumer to a follower by returning
+//! a preferred read replica (KIP-392), so that the leader serves the consumer itself if the referral fails.
 //!
 //! A consumer that returns with the same offset ignores referrals, cannot reach the follower, or was sent back by it.
 //! Referring it again would keep it from ever reading. A consumer that returns with another offset has read from the

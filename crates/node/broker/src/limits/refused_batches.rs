@@ -50,8 +50,8 @@ impl Sequence {
 pub(crate) struct RefusedBatches(SortedMap<u64, (ErrorCode, Duration)>);
 
 impl RefusedBatches {
-    /// Notes that a batch has arrived. Returns the error of its predecessor, if that was refused just now and has not been
-    /// sent again.
+    /// Records the arrival of a batch. Returns the error of the preceding batch, if that batch was refused less than
+    /// `REORDERING_MAX` ago and has not been retried.
     pub(crate) fn arrived(
         &mut self,
         partition: (&TopicKey, PartitionIndex),

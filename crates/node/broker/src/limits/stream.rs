@@ -15,8 +15,8 @@ const PARTITIONS_MAX: usize = 2000;
 /// While records are unconfirmed, the least time between two responses that are not full. Like Nagle's algorithm, this
 /// keeps a busy leader from sending a response for each append.
 const SPACING_MIN: Duration = Duration::from_millis(1);
-/// The time between responses doubles each time this many more are unconfirmed, so that the leader does not use up the
-/// follower's parked requests during a long round trip.
+/// The time between responses doubles with every this many unconfirmed responses, so that the leader does not use up
+/// the follower's parked requests during a long round trip.
 const SPACING_DOUBLES_AFTER: usize = 6;
 
 /// The stream of one connection.
@@ -28,7 +28,7 @@ pub(crate) struct Stream {
     pub(crate) started: usize,
     pub(crate) answered: usize,
     /// The session, and the last request that has taken effect, without its partitions. `None` while the oldest request
-    /// works with them, after an error, and when no request is left.
+    /// has taken them out, after an error, and when no request is left.
     pub(crate) latest: Option<Box<(FetchContext, FetchRequest)>>,
     pub(crate) window: Window,
 }
@@ -80,7 +80,7 @@ impl Window {
     }
 }
 
-/// Whether the request is a follower's that asks for a stream.
+/// Whether the request comes from a follower that asks for a stream.
 pub(crate) fn is_wanted(request: &FetchRequest) -> bool {
     request.stream_epoch.is_some() && request.replica_id.0 >= 0 && request.session_epoch >= 0
 }

@@ -1,7 +1,7 @@
 //! One node: everything that outlives a connection, and the order of startup and shutdown.
 //!
-//! Startup boots the [`BrokerCore`], has it join the cluster, and starts the [`services`]. Only then may clients connect.
-//! Shutdown goes the same way back.
+//! Startup boots the [`BrokerCore`], joins the cluster, and starts the [`services`]. Only then may clients connect.
+//! Shutdown first leaves the cluster, then stops the services in reverse order, and finally closes the files.
 //!
 //! Only this module sees the whole node; every component is given just what it needs.
 
@@ -122,7 +122,7 @@ impl Node {
         Ok(Arc::new(Node { metrics, core, services: all, shared, throughput }))
     }
 
-    /// Audits a client's certificate: the principal that it stands for, or why it is refused.
+    /// Audits a TLS client authentication. `verdict` is the principal, or the claimed name and the rejection reason.
     pub fn audit_certificate(&self, address: IpAddr, verdict: Result<&Principal, (Option<&str>, &str)>) {
         let mechanism = "certificate";
         let (party, act) = match verdict {
@@ -136,7 +136,7 @@ impl Node {
         self.core.cluster.env.audit(&AuditEvent { party, principal, address, api: "TLS", act });
     }
 
-    /// Takes the node into its cluster: it registers, catches up with the metadata, and is unfenced.
+    /// Joins the cluster: the node registers, catches up with the metadata, and is unfenced.
     ///
     /// # Errors
     /// The controller refuses the node, or none was found in time.
@@ -216,7 +216,7 @@ impl Node {
         self.shared.connection_from(address)
     }
 
-    /// Lets the record locks of a share group, or of all, time out now, for `chronik dev`. Returns their number.
+    /// Expires the record locks of `group`, or of all share groups, and returns their number. Used by `chronik dev`.
     pub fn expire_share_locks(&self, group: Option<&str>) -> u64 {
         self.shared.shares.expire_locks(group)
     }
@@ -275,7 +275,7 @@ impl Node {
         self.shared.replicas.unserved()
     }
 
-    /// Returns the followers here that have not fetched for several seconds, grouped by fetcher.
+    /// Returns this broker's follower replicas that have not fetched for several seconds, grouped by fetcher.
     pub fn stalled_replicas(&self) -> Vec<Stall> {
         stalls::all(&self.shared.replicas)
     }

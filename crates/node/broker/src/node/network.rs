@@ -1,4 +1,4 @@
-//! Reports what the environment has measured on the node's connections, as a call and as metrics.
+//! Reports the round-trip times and bottlenecks of the node's connections, through `DescribeNetwork` and as metrics.
 
 use std::sync::Arc;
 

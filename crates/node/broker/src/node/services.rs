@@ -1,4 +1,4 @@
-//! The list of services. They plan their tasks in the order of the list, and stop in reverse order.
+//! The list of a node's services. They are started in the order of the list, and stopped in reverse order.
 //!
 //! A new service is a crate on top of `broker-core` that implements [`Service`], and an entry in this list.
 
@@ -90,7 +90,7 @@ impl Services {
     }
 }
 
-/// Converts a service to an entry of the list. `None` stands for a service that is not configured.
+/// Converts a service to an entry of the list. `None` means that the service is not configured.
 fn row(service: Option<&Arc<impl Service + 'static>>) -> Option<Arc<dyn Service>> {
     Some(Arc::clone(service?) as _)
 }

@@ -1,4 +1,4 @@
-//! The files that hold key filters: one for each partition that was searched, directly in its log directory.
+//! The files with the Bloom filters of record keys: one file per searched partition, directly in its log directory.
 //!
 //! The files are a cache. They are never synced, a failed write removes the file, and they may be deleted at any time.
 //! Kafka ignores them. This module keeps them within their limits, and removes the filters of records that are gone.
@@ -22,15 +22,15 @@ use uuid::Uuid;
 
 use super::filter::{Block, HEADER_BYTES, Hashes, Header, NoBlock, Stored};
 
-/// A file's name is this, the topic id in hexadecimal, and the partition.
+/// A file's name consists of this prefix, the topic id in hexadecimal, and the partition index.
 const PREFIX: &str = "key-filters-";
 /// The limits on a node's filter files. Beyond them, the least recently used files are deleted.
 const BYTES_MAX: u64 = 1 << 30;
 const FILES_MAX: usize = 10_000;
 /// A file gets no more blocks beyond this size, since each call reads all of it.
 const FILE_BYTES_MAX: u64 = 128 << 20;
-/// Filters are deleted when less than a fifth of a disk is free, or less than this if that is smaller. They thus give
-/// way earlier than the retained logs of deleted topics.
+/// Filters are deleted when a disk's free space drops below both this size and a fifth of the disk. They are thus
+/// deleted before the retained logs of deleted topics are.
 const HEADROOM_BYTES: u64 = 10 << 30;
 const LOCK_TIMEOUT: Duration = Duration::from_millis(20);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
@@ -148,7 +148,7 @@ impl Cache {
         self.replicas.dirs[dir].data.path.join(format!("{PREFIX}{}-{index}", topic_id.0.simple()))
     }
 
-    /// Takes the lock for a search, with a short timeout. If a hanging disk keeps the lock held, the search goes on
+    /// Takes the lock for a search, with a short timeout. If a hanging disk keeps the lock held, the search continues
     /// without updating the cache.
     fn try_lock(&self) -> Option<MutexGuard<'_, SortedMap<PathBuf, Known>>> {
         self.files.try_lock_for(LOCK_TIMEOUT)
@@ -234,7 +234,7 @@ impl Cache {
         Known { place, header, size_bytes, used: self.now(), rewrite_from: Duration::ZERO, checked }
     }
 
-    /// Removes a file that does not describe its log, and makes `filters` the start of a new one. Blocks.
+    /// Removes a file that no longer matches its log, and resets `filters` for a new, empty file. Blocks.
     pub(super) fn discard(&self, filters: &mut Filters) {
         if let Some(mut files) = self.try_lock() {
             self.remove(&mut files, filters.place);
@@ -301,7 +301,7 @@ impl Cache {
         }
     }
 
-    /// Learns of the files that an earlier run has left, and removes the unusable ones. Blocks.
+    /// Registers the filter files from an earlier run, and removes the unusable ones. Blocks.
     fn find_files(&self) {
         for (at, dir) in self.replicas.broker_dirs().enumerate().filter(|(_, dir)| !dir.data.is_unusable()) {
             let disk = self.disk(at);
@@ -359,7 +359,7 @@ impl Cache {
         !all.is_empty()
     }
 
-    /// Writes a file again without the blocks that begin before `log_start`. Returns `None` if that fails, or if no block
+    /// Rewrites a file without the blocks that begin before `log_start`. Returns `None` if that fails, or if no block
     /// is left. Blocks.
     fn trim(&self, known: &mut Known, log_start: Offset) -> Option<()> {
         let disk = self.disk(known.place.dir);

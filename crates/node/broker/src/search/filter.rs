@@ -21,7 +21,7 @@ pub(super) const HEADER_BYTES: usize = 37;
 /// The filter has 16 bits for each key, and a key sets 8 bits. That gives about one false positive in 1,700.
 const BYTES_PER_KEY: usize = 2;
 const PROBES: u32 = 8;
-/// The most schemas that a block lists. One with more lists [`UNLISTED`].
+/// The most schema hashes that a block stores. A block with more schemas stores only [`UNLISTED`].
 const SCHEMAS_MAX: usize = 16;
 const UNLISTED: u64 = 0;
 /// The limit on a block's length. A larger length field means that the file is damaged.
@@ -66,7 +66,7 @@ pub(super) enum NoBlock {
     Damaged,
 }
 
-/// The hashes of some keys, and of the identifiers of the schemas that they name.
+/// The hashes of a set of record keys, and of the ids of the schemas that those keys are encoded with.
 #[derive(Default)]
 pub(super) struct Hashes {
     pub(super) keys: Vec<u64>,
@@ -177,7 +177,7 @@ impl<'a> Stored<'a> {
         is_valid.then_some(Stored { block, bytes, schemas, filter })
     }
 
-    /// Whether the block must be read: it may have one of the keys, or it names a schema that the query lacks.
+    /// Whether the block must be read: it may have one of the keys, or it uses a schema that is not in the query.
     pub(super) fn may_match(&self, query: &Hashes) -> bool {
         let has_key =
             |hash: &u64| probes(*hash, self.filter.len()).all(|(byte, bit)| self.filter[byte] & bit != 0);

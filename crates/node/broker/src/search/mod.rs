@@ -38,12 +38,12 @@ use scan::{Scanned, scan};
 
 /// The size of a block, unless the topic's segments are small.
 const BLOCK_BYTES: usize = 1 << 20;
-/// A block that a client can choose freely gets a filter only if at least 1/16 of a full block had none before.
-/// Otherwise a client could fill a file with tiny blocks.
+/// A block whose bounds the client can choose gets a filter only if its unfiltered records make up at least 1/16 of a
+/// full block. Otherwise a client could fill a file with tiny blocks.
 const SHARE_DIVISOR: usize = 16;
 /// A search holds two blocks, and a piece of a file of filters.
 const BUFFER_BYTES: usize = 2 * BLOCK_BYTES + PIECE_BYTES;
-/// A call begins no read after this time, or after so many matches, whatever its budget is.
+/// A call starts no further read after `TIME_MAX` or after `MATCHES_MAX` matches, even if its budget is larger.
 const TIME_MAX: Duration = Duration::from_secs(1);
 const MATCHES_MAX: usize = 10_000;
 
@@ -100,7 +100,7 @@ async fn handle(context: RequestContext, cache: Arc<Cache>, call: SearchRecords)
     let mut kept = cluster.budget.keep(context.party(), 0);
     let debt = context.byte_debt();
     if debt.is_some() || !kept.try_resize(BUFFER_BYTES) {
-        // The client is over its quota, or memory is short. Answer that nothing was covered, and the client asks again.
+        // The client is over its quota, or memory is short. Report that nothing was searched, so that it retries.
         cluster.env.sleep(debt.unwrap_or(time / 10).min(time)).await;
         let partitions = ranges.iter().map(|range| Covered { until: range.from, ..Covered::default() });
         return Ok(Found { partitions: partitions.collect(), read_bytes: 0 });
@@ -148,8 +148,8 @@ impl Searched {
         searched.map(Arc::new).ok_or(ErrorCode::NotLeaderOrFollower)
     }
 
-    /// Returns the block that describes what a scan has read from the start of `unfiltered` on, or `None` if it is not
-    /// to get a filter. `asked_from` is where the client's range begins.
+    /// Returns the block for the records that a scan has read, or `None` if no filter should be stored for them.
+    /// `unfiltered` is the range without a filter in which the scan began; `asked_from` starts the client's range.
     fn block(
         &self,
         unfiltered: ops::Range<Offset>,
@@ -243,7 +243,7 @@ impl Search {
             }
             let (mut scanned, block) = match self.scan(&log, unfiltered, range, filters.header).await {
                 Ok(scanned) => scanned,
-                // The download goes on, and the next call finds its result.
+                // The download is still running. It continues in the background, and the next call uses its result.
                 Err(ReadError::Remote { failure: None, .. }) => break,
                 Err(_) => {
                     covered.stop = Covered::unreadable(from).stop;

@@ -1,4 +1,4 @@
-//! Searches the batches of one read, and collects what their filter is made from.
+//! Searches the batches of one read for the wanted keys, and collects the key hashes for their Bloom filter.
 
 use std::ops::{ControlFlow, Range};
 
@@ -13,10 +13,10 @@ use siphasher::sip::SipHasher13;
 
 use super::filter::Hashes;
 
-/// A scan ends with the batch that brings it to so many keys, or bytes of records. That bounds its time and memory.
+/// A scan stops after the batch in which it reaches `KEYS_MAX` or `RECORD_BYTES_MAX`, to bound its time and memory.
 pub(super) const KEYS_MAX: usize = 1 << 17;
 const RECORD_BYTES_MAX: usize = 16 << 20;
-/// Matches share a fetch if no more than so many bytes lie between them.
+/// Matches that are at most this many bytes apart are merged, so that the client reads them with one fetch.
 const GAP_BYTES_MAX: usize = 64 << 10;
 
 /// What a scan has found in the offsets from its start up to `end`.
@@ -35,14 +35,14 @@ pub(super) struct Scanned {
     pub(super) last_batch: Option<(Offset, u32)>,
 }
 
-/// Returns a checksum that tells a batch from another one at the same offsets.
+/// Returns a checksum that distinguishes a batch from a different batch at the same offsets.
 pub(super) fn checksum(batch: Entry<'_>) -> u32 {
     // The first 32 bytes include the offset, the length, the leader epoch, and the CRC of the rest of the batch.
     let bytes = batch.as_bytes();
     crc_fast::crc32_iscsi(&bytes[..bytes.len().min(32)])
 }
 
-/// Returns the identifier of the schema that a record's key seems to name.
+/// Returns the schema id of a record's key, if the key looks like it was encoded with a registry schema.
 fn schema_of(record: &Record<'_>) -> Option<Identifier> {
     let headers = record.headers.iter().map(|header| (header.key, header.value));
     Some(Framed::of(Part::Key, record.key, record.value, headers)?.identifier)

@@ -1,5 +1,5 @@
-//! The client metrics subscriptions of the metadata image, with their patterns compiled. They are brought up to date
-//! only when a client asks, so a change of metadata costs nothing here.
+//! Caches the client metrics subscriptions of the metadata image, with their patterns compiled. The cache is refreshed
+//! lazily, on a client's telemetry request, so metadata updates do no extra work.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use chronik_types::{Name, Offset, SortedMap};
 use imbl::OrdMap;
 use parking_lot::Mutex;
 
-/// The compiled subscriptions, and the end of the image that they were last compared with.
+/// The end offset of the metadata image that was last checked for changes, and the compiled subscriptions.
 #[derive(Default)]
 pub(super) struct Subscriptions(Mutex<(Option<Offset>, Arc<Compiled>)>);
 

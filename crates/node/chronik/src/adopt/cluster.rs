@@ -80,7 +80,7 @@ pub(super) fn examine_tiering(state: &ClusterState, node: &NodeConfig, report: &
     }
 }
 
-/// Reports the accounts that will need an ACL of their own for an internal topic.
+/// Reports the principals that will need an explicit ACL to write to the remote log metadata or schemas topic.
 pub(super) fn examine_writers(state: &ClusterState, node: &NodeConfig, report: &mut Report) {
     let Some(rules) = &node.authorizer else { return };
     let topics = [REMOTE_LOG_METADATA_TOPIC, rules.schemas_topic.as_deref().unwrap_or("_schemas")];

@@ -97,7 +97,7 @@ async fn inject(line: &str, chaos: &Chaos) -> Result<String> {
     chaos.request(parsed.fault).await
 }
 
-/// Reads stdin on a thread that nobody waits for, since a read cannot be cancelled.
+/// Reads stdin on a detached thread, since a blocking read cannot be cancelled.
 fn read_lines() -> Result<mpsc::Receiver<String>> {
     let (sender, lines) = mpsc::channel(1);
     let read =

@@ -15,7 +15,7 @@ use tokio::signal::unix::{Signal as SignalStream, SignalKind, signal};
 /// The exit codes that shells use for a command that cannot be run.
 const NOT_FOUND: u8 = 127;
 const NOT_EXECUTABLE: u8 = 126;
-/// The exit code of a process killed by a signal is this plus the signal number.
+/// The base that is added to the signal number to get the exit code of a process killed by a signal.
 const BY_SIGNAL: i32 = 128;
 
 /// Runs the command and returns its exit code: 128 plus the signal number if it was killed, 126 or 127 if it could not

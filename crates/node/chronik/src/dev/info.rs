@@ -78,7 +78,7 @@ impl ClusterInfo {
         environment
     }
 
-    /// Returns the environment variables without which `chronik` commands would miss this cluster.
+    /// Returns the environment variables that `chronik` commands need in order to find this cluster, if any.
     fn exports(&self) -> Vec<(&'static str, String)> {
         let has_usual_chaos = self.chaos == format!("http://localhost:{CHAOS_PORT}");
         let all = [

@@ -78,7 +78,7 @@ fn keep(listener: TcpListener, held: &mut Held) -> Result<u16> {
     Ok(port)
 }
 
-/// Reserves the first free port from `first` if the port must be `predictable`, and otherwise any.
+/// Reserves the first free port from `first` if the port must be `predictable`, and otherwise an ephemeral port.
 pub fn hold_free(address: Ipv4Addr, predictable: bool, first: u16) -> Result<TcpListener> {
     let network = BrokerConfig::resolve(&Layers::none()).network;
     if predictable {

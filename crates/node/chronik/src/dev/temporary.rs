@@ -64,7 +64,7 @@ fn marker(directory: &Path) -> PathBuf {
     directory.join(format!(".{}.is-temporary", directory.file_name().unwrap_or_default().display()))
 }
 
-/// Creates the marker, which is locked before it gets its name.
+/// Creates the marker. It is locked under a temporary name and then renamed, so that no other run finds it unlocked.
 fn mark(directory: &Path) -> io::Result<File> {
     let file = NamedTempFile::new_in(directory)?;
     file.as_file().try_lock()?;

@@ -2,8 +2,8 @@
 //! signed with the access keys that the reader got when it loaded the table from the catalog.
 //!
 //! An access key id encodes a table, a principal and an expiry time, and its secret is derived from the table's own
-//! secret. So every node can check a key, and none stores it. A key ends with the login that it was issued for: it
-//! expires with an OAuth token, and its secret changes with the user's password.
+//! secret. So every node can check a key, and none stores it. A key does not outlive the login that it was issued for:
+//! it expires with the OAuth token, and becomes invalid when the user's password changes.
 //!
 //! Each request is authorized again, is charged to the principal's fetch quota, and holds at most two pieces of a file
 //! within the principal's share of the memory.
@@ -40,8 +40,7 @@ const KEY_LIFETIME_MS: i64 = 6 * 3_600_000;
 const REGION: &str = "us-east-1";
 /// How much of a file is fetched from the store at a time.
 const PIECE_BYTES: u64 = 4 << 20;
-/// The bytes that each request is charged to the fetch quota besides its content, since it may cause a request to the
-/// object store.
+/// A flat charge to the fetch quota per request, on top of the content, since each request may hit the object store.
 const REQUEST_BYTES: usize = 1024;
 /// How long the download of a piece waits for memory, and how often it checks for it.
 const MEMORY_WAIT: Duration = Duration::from_secs(20);

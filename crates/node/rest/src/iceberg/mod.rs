@@ -18,7 +18,7 @@ use percent_encoding::percent_decode_str;
 use crate::call::Call;
 use crate::reply::Reply;
 
-/// What the paths of the catalog begin with.
+/// The prefix of all catalog paths.
 pub(crate) const ROOT: &str = "/iceberg/";
 
 const ENDPOINTS: [&str; 6] = [
@@ -30,7 +30,7 @@ const ENDPOINTS: [&str; 6] = [
     "HEAD /v1/{prefix}/namespaces/{namespace}/tables/{table}",
 ];
 
-/// Returns an error in Iceberg's form. Clients decide by its `kind`.
+/// Returns an error in Iceberg's format. `kind` is the exception type, by which clients distinguish errors.
 pub(crate) fn error(status: u16, kind: &str, message: impl Into<String>) -> Reply {
     let fields =
         [("message", message.into().into()), ("type", kind.into()), ("code", i32::from(status).into())];
@@ -41,7 +41,7 @@ fn unavailable(failure: Failure) -> Reply {
     error(503, "ServiceUnavailableException", format!("The table cannot be read at the moment: {failure}."))
 }
 
-/// Answers a request to the catalog. `is_tls` tells whether the client has connected with TLS.
+/// Answers a request to the catalog. `is_tls` is set if the client has connected with TLS.
 pub(crate) async fn answer(call: &Call<'_>, is_tls: bool) -> Result<Reply, Reply> {
     if !matches!(call.head.method, Method::GET | Method::HEAD) {
         return Err(error(
@@ -114,7 +114,7 @@ async fn listed(call: &Call<'_>) -> Result<Vec<(String, Arc<Entry>)>, Reply> {
 }
 
 /// Answers the request that loads a table. The namespace `levels` and the `name` are joined first, because some clients
-/// take the dots in a topic's name for namespace separators.
+/// treat the dots in a topic's name as namespace separators.
 async fn load(call: &Call<'_>, levels: &str, name: &str, is_tls: bool) -> Result<Reply, Reply> {
     let full = table_name(&format!("{}.{name}", levels.replace('\u{1f}', ".")));
     let wanted = full.strip_prefix(NAMESPACE).and_then(|rest| rest.strip_prefix('_')).unwrap_or_default();

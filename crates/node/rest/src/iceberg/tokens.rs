@@ -1,5 +1,5 @@
-//! `POST /iceberg/v1/oauth/tokens`: OAuth's client credentials flow, the one login that all Iceberg readers can be
-//! configured for easily.
+//! `POST /iceberg/v1/oauth/tokens`: OAuth's client credentials flow, the only login method that is easy to configure
+//! in all Iceberg readers.
 //!
 //! The client's id and secret are a Kafka user and its password. The token holds those two and an expiry time,
 //! encrypted with a key in the object store. So every node accepts it, none stores it, and it becomes invalid when the

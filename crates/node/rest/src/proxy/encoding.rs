@@ -27,12 +27,12 @@ pub(super) enum Encoding {
     Schema(Arc<Version>, Arc<Schema>),
 }
 
-/// How a request names a schema. With none of text, id and version it means the subject's latest.
+/// The schema that a request asks for. If `text`, `id` and `version` are all unset, it is the subject's latest version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Wanted {
     pub(super) format: Option<Format>,
     pub(super) subject: String,
-    /// A schema that is registered unless the subject has it.
+    /// The text of a schema, which is registered under the subject if it is not there yet.
     pub(super) text: Option<String>,
     pub(super) id: Option<i64>,
     pub(super) version: Option<i64>,

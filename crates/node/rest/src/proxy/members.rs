@@ -1,4 +1,4 @@
-//! Reads the members of a request's objects.
+//! Reads the members (fields) of the JSON objects in a request body.
 //!
 //! A null counts as an absent member. A member of another type is converted where that loses nothing (`"7"` for a
 //! number, `7` for a string), and is refused otherwise. It is never ignored, because the record would then be written

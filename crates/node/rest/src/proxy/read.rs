@@ -1,6 +1,6 @@
-//! `GET /topics/T/partitions/P/records`: reads from an offset, and names the offset to go on from.
+//! `GET /topics/T/partitions/P/records`: returns the records from an offset on, and the next offset to read from.
 //!
-//! Keys, values and headers have the form that v3 takes, so a record that was read can be produced again.
+//! Keys, values and headers use the format of the v3 produce API, so a record that was read can be produced again.
 
 use std::time::Duration;
 
@@ -29,8 +29,7 @@ const RESPONSE_BYTES_MAX: usize = 4 << 20;
 /// in memory.
 const RECORD_BYTES_MAX: usize = 16 << 20;
 const HEADER_BYTES: usize = 256;
-/// How many copies of a record are in memory while it is returned: its bytes, its JSON, the text of that, and the
-/// response.
+/// How many copies of a record are in memory at once: its bytes, its JSON tree, the JSON text, and the response.
 const RECORD_COPIES: usize = 4;
 /// A response also ends once decoding has taken this long. A record of a few bytes can take milliseconds.
 const DECODING_TIME_MAX: Duration = Duration::from_millis(250);
@@ -186,7 +185,7 @@ fn to_json(record: &Record<'_>, topic: &str, decodes: bool, schemas: Option<&Sch
     ])
 }
 
-/// Shows bytes as JSON or as a string, if producing that would give the same bytes.
+/// Renders `bytes` as JSON or as a string if that round-trips to the same bytes, and otherwise as base64.
 fn without_schema(part: Part, bytes: &[u8], decodes: bool) -> Json {
     let is_text =
         |text: &&str| decodes && !text.chars().any(|char| char.is_control() && !char.is_whitespace());

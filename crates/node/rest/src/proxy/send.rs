@@ -1,8 +1,8 @@
 //! Sends the records of one request to their partitions.
 //!
-//! A key chooses its partition as in Kafka's Java client. The request's records without a key share a random
-//! one. Each partition gets its records in order, with acks=all; after a failure the rest is not sent, unless
-//! a record was merely too large.
+//! Keyed records are partitioned as in Kafka's Java client. All keyless records of a request go to one random
+//! partition. Each partition gets its records in order, with acks=all. After a failure, the partition's remaining
+//! records are not sent, unless the failed batch was merely too large.
 
 use bytes::Bytes;
 use chronik_admin::records::Partitioner;

@@ -2,7 +2,7 @@
 //!
 //! A record is `{"partition_id", "headers", "key", "value", "timestamp"}`, and its key and value are
 //! `{"type", "data"}`, with `subject`, `schema`, `schema_id` or `schema_version` for a schema. The response has
-//! one object for each record, with its own `error_code`. A chunked body comes here in [parts](crate::stream).
+//! one object per record, with its own `error_code`. [`crate::stream`] splits a chunked body into several such calls.
 
 use chronik_broker::Meter;
 use chronik_metadata::cluster::Topic;
@@ -57,7 +57,7 @@ pub(super) async fn produce(
         return Err(Reply::error(404, format!("Cluster '{cluster}' not found: this is '{own}'.")));
     }
     let topic = checks::topic(call, name, Operation::Write)?;
-    // Protects against cross-site requests: a foreign page can make a browser send some other types, but not this one.
+    // Protects against cross-site requests: a browser sends `application/json` only after a CORS preflight.
     if !call
         .media_types(header::CONTENT_TYPE)
         .next()

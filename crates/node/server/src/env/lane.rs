@@ -8,7 +8,7 @@
 //!
 //! Jobs without an owner run in order. Jobs with one are served in rotation by party (a user, an anonymous address or a
 //! service). A party that already has a job running may exceed the limit by only one thread. The remaining threads are
-//! kept for parties that have no job running, so a long job delays those only until it counts as stuck.
+//! kept for parties that have no job running, so a long job delays other parties only until it counts as stuck.
 
 use std::hash::RandomState;
 use std::sync::{Arc, Weak};

@@ -28,9 +28,9 @@ impl Connector {
     /// Creates the connector. Blocks while tokens or a ticket are fetched, if any are needed.
     ///
     /// # Errors
-    /// The controllers require a token or a Kerberos login, and that fails. This is fatal because a voter with an empty
-    /// disk would otherwise consider all controllers unreachable, and join later without having asked whether they
-    /// already know it ([`chronik_broker::check_may_format`]). The only controller needs no Kerberos login to start.
+    /// The token or Kerberos login that the controllers require cannot be obtained. This is fatal: otherwise a voter
+    /// with an empty disk would consider all controllers unreachable, and skip asking whether they already know it
+    /// ([`chronik_broker::check_may_format`]). A cluster's only controller needs no Kerberos login to start.
     pub(crate) fn new(
         node: &NodeConfig,
         in_force: &Arc<ArcSwap<BrokerConfig>>,

@@ -64,7 +64,7 @@ const HEAVY_SPARE_THREADS: usize = 4;
 /// How many bulk jobs run at a time, and their nice value.
 const BULK_THREADS: usize = 3;
 const BULK_NICE: i32 = 15;
-/// How long a thread stays after a burst or a slow disk has made a lane start it.
+/// The age after which a lane's extra thread, started for a burst or a slow disk, exits when it is idle.
 const THREAD_LIFETIME: Duration = Duration::from_mins(1);
 
 /// The environment of a real node.
@@ -191,7 +191,7 @@ impl TokioEnv {
         })));
     }
 
-    /// Has `send` make a blocking HTTP request on another thread.
+    /// Runs `send`, a blocking HTTP request, on another thread.
     fn send<T, F>(&self, request: &Post<'_>, send: F) -> impl Future<Output = anyhow::Result<T>> + use<T, F>
     where
         T: Send + 'static,

@@ -26,7 +26,7 @@ const RUNNING: &str = "running ";
 /// How long a job waits for the file while another thread writes to it. The wait is bounded because the disk may hang.
 const WRITE_WAIT: Duration = Duration::from_millis(2);
 const CLOSE_WAIT: Duration = Duration::from_secs(1);
-/// The most tasks of each state that the log names.
+/// The most task names that are logged for each state.
 const NAMED_MAX: usize = 200;
 
 pub(crate) struct RunningTasks {
@@ -102,14 +102,14 @@ impl RunningTasks {
         let _ = fs::remove_file(&self.path);
     }
 
-    /// Counts a task, and has `lane` write its line.
+    /// Counts a task as running until the returned guard is dropped. The task's line in the file is written on `lane`.
     pub(super) fn note(self: &Arc<Self>, name: &Name, lane: &Arc<Lane>) -> TaskGuard {
         let noted = TaskGuard { running: Arc::clone(self), lane: Arc::clone(lane), name: name.clone() };
         noted.count(1);
         noted
     }
 
-    /// Wraps a job that is done for the task of this name.
+    /// Wraps a CPU-heavy job of the task `name`, so that the task is marked as computing while the job runs.
     pub(super) fn computing(self: &Arc<Self>, name: Name, work: Blocking) -> Blocking {
         let running = Arc::clone(self);
         Box::new(move || {

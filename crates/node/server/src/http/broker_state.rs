@@ -1,5 +1,5 @@
-//! The page `/v1/broker-state/`, which Strimzi's operator reads from a pod that is not ready. It does not restart a
-//! broker that is recovering its logs.
+//! The page `/v1/broker-state/`. Strimzi's operator reads it from a pod that is not ready, to avoid restarting a broker
+//! that is recovering its logs.
 //!
 //! The port uses the TLS keys of the controller listener, or else of the inter-broker listener. It requires a client
 //! certificate if that listener does.

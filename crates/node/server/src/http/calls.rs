@@ -39,8 +39,8 @@ pub enum Answer {
 
 type Call = Arc<dyn Fn(Bytes) -> BoxFuture<'static, Answer> + Send + Sync>;
 
-/// Passes the body of each POST to `path` to `call`, until the future is dropped. Callers name this machine by its
-/// address, as `localhost`, or as `own_host`.
+/// Serves POST requests for `path` by invoking `call` with their body, until the future is dropped. A request's `Host`
+/// header must be an IPv4 address, `localhost`, or `own_host`.
 ///
 /// # Errors
 /// The listener cannot be used.

@@ -1,6 +1,7 @@
 //! The node's HTTP endpoints: `/metrics` in Prometheus' text format (OpenMetrics, or the older format on request),
 //! `/healthz` for health, `/livez` for liveness, and `/readyz` for readiness, which also says what the node is waiting
-//! for. A rolling restart asks `/readyz/in-sync` and `/can-stop`, and a bug report needs `/logs`. All other paths belong to the console.
+//! for. `/readyz/in-sync` and `/can-stop` are for rolling restarts, and `/logs` is for bug reports. All other paths
+//! belong to the console.
 //!
 //! Anybody may read the node's metrics, but those that name topics, groups or clients are omitted unless
 //! `http_access.rs` allows them.
@@ -153,7 +154,7 @@ fn metrics(scrapes: &Scrapes, asked: &HeaderMap, lag: Option<Page>) -> Response 
 const NAMES_HIDDEN: &str = "Whether this page lacks the metrics of topics and groups: see chronik.metrics.networks and \
                             chronik.console.hosts";
 
-/// The most replicas that a health endpoint names.
+/// The most replicas that a health endpoint lists by name.
 const NAMED_MAX: usize = 20;
 
 /// Runs `work` that grows with the number of replicas. Anybody may ask for it, so it runs for one request at a time,
@@ -196,7 +197,7 @@ async fn healthz(node: State<Arc<Node>>, Extension(from): Extension<IpAddr>, req
     }
 }
 
-/// Like `/healthz`, but a replica that is not served or does not fetch is no failure: a restart would not help it.
+/// Like `/healthz`, but ignores replicas that are not served or have stopped fetching: a restart would not fix them.
 async fn livez(node: State<Arc<Node>>) -> Response {
     match node.health_problem() {
         None => text(StatusCode::OK, "ok\n"),

@@ -2,10 +2,10 @@
 //! the node's file descriptors.
 //!
 //! Slow connections must not keep a liveness probe from reaching `/healthz`. So when many are open, a new connection
-//! evicts the oldest one of the address that has the most.
+//! evicts the oldest connection from the address with the most connections.
 //!
-//! With `chronik.console.tls.listener` the port also takes TLS. The first byte tells which it is, so that probes and
-//! scrapes need no change.
+//! With `chronik.console.tls.listener` the port also accepts TLS, which is detected by a connection's first byte. So
+//! plaintext probes and scrapes keep working.
 
 use std::cmp::Reverse;
 use std::io::{self, ErrorKind, IoSlice};

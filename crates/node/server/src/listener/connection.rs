@@ -5,8 +5,8 @@
 //! that found the socket readable.
 //!
 //! That thread serves other connections too. A connection therefore yields after a time slice, and before it handles an
-//! expensive request, tokio moves the thread's other tasks elsewhere. Only a few connections at a time may do that,
-//! which bounds the threads and memory used by such requests.
+//! expensive request, tokio moves the thread's other tasks elsewhere. Only a few connections at a time may handle
+//! expensive requests, which bounds the threads and memory that those requests use.
 
 use std::future::Future;
 use std::future::poll_fn;
@@ -43,7 +43,7 @@ const TIME_SLICE: Duration = Duration::from_millis(5);
 const STALL_INTERVAL: Duration = Duration::from_secs(2);
 const STALL_BYTES: usize = 64 << 10;
 
-/// A client that takes none of its responses for this long is disconnected if they keep a deleted segment open.
+/// A client that reads nothing for this long is disconnected if its pending responses keep a deleted segment open.
 const DELETED_FILE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Why a connection ended.

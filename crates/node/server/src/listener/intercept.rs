@@ -18,7 +18,7 @@ use tokio::net::TcpStream;
 
 use super::guard::Admitted;
 
-/// Intercepts the connections to the broker listeners, also those from other nodes.
+/// Intercepts the connections to the broker listeners, including connections from other nodes.
 pub trait Interceptor: Send + Sync {
     /// Returns the tap for a new connection to `node`.
     fn connect(self: Arc<Self>, node: Arc<Node>) -> Box<dyn Tap>;
@@ -103,7 +103,7 @@ impl Transport for Intercepted {
                 return Poll::Ready(Ok(into.len() - before));
             }
             let Ok(request) = self.splitter.next(&mut self.input) else {
-                // The bytes are no valid frame. Pass them on unchanged, so that the node reports the error itself.
+                // The bytes are not a valid frame. Pass them on unchanged, so that the node reports the error itself.
                 into.put_slice(&self.input.split());
                 return Poll::Ready(Ok(into.len() - before));
             };

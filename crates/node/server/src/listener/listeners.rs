@@ -29,7 +29,7 @@ pub(crate) struct BrokerListeners {
     node: Arc<Node>,
     acceptor: Arc<Acceptor>,
     all: Arc<Listeners>,
-    /// Each open listener, with the owner of its accept loop and its connections.
+    /// Each open listener, with the task set that runs its accept loop and its connections.
     accepting: Vec<(Arc<BoundListener>, Arc<Tasks>)>,
 }
 

@@ -1,7 +1,7 @@
 //! Sets how many bytes must arrive before a socket's reader is woken (`SO_RCVLOWAT`).
 //!
-//! A TLS client sends its batches as records of 16 KiB. Waking up for each record costs the broker more than processing
-//! it.
+//! A TLS client sends a large request as many TLS records of 16 KiB. Waking up for each TLS record would cost the
+//! broker more than processing it.
 
 use std::ffi::c_int;
 use std::os::fd::AsFd;

@@ -3,9 +3,9 @@
 //!
 //! `max.connections`, `max.connections.per.ip` (with overrides) and `max.connection.creation.rate` are enforced here.
 //! As in Kafka, new connections wait in the backlog at a node-wide limit, and are closed immediately above their
-//! address's limit. To keep clients from locking out other nodes, controller listeners are counted separately, and
-//! they and a dedicated inter-broker listener are exempt from the node-wide limits. Without a quorum, nobody could
-//! raise such a limit again. A listener's own limits, such as `listener.name.NAME.max.connections`, always apply.
+//! address's limit. Controller listeners are counted separately, and they and a dedicated inter-broker listener are
+//! exempt from the node-wide limits. Otherwise clients could lock other nodes out, and without a quorum nobody could
+//! raise the limit again. A listener's own limits, such as `listener.name.NAME.max.connections`, always apply.
 //!
 //! When the file descriptors for connections run out, a connection that has sent no request yet, or has not logged in,
 //! is closed to make room ([`NewConnections`]). If there is none, the new connection is closed immediately.
@@ -107,7 +107,7 @@ impl BoundListener {
 pub type Held = HashMap<u16, std::net::TcpListener>;
 
 /// Binds an endpoint, or takes its socket from `held`. Port 0 in `endpoint` is replaced with the port that the system
-/// chose. It must [listen](BoundListener::listen) before it is served.
+/// chose. The caller must call [`BoundListener::listen`] before serving the listener.
 pub(crate) fn bind(
     endpoint: &mut Endpoint,
     kind: Listener,
@@ -274,8 +274,7 @@ const RATE_MAX: u32 = 1_000_000;
 /// How far the descriptor budget may be exceeded while evicted connections are still closing.
 const CLOSING_MAX: usize = 16;
 
-/// One part in this many of the descriptor budget is reserved for the inter-broker listener, up to [`RESERVED_MAX`]
-/// descriptors.
+/// The inter-broker listener reserves `1 / RESERVED_SHARE` of the descriptor budget, up to [`RESERVED_MAX`].
 const RESERVED_SHARE: usize = 8;
 const RESERVED_MAX: usize = 1024;
 
@@ -341,8 +340,8 @@ impl Acceptor {
         self.reserved.store(reserved, Ordering::Relaxed);
     }
 
-    /// Returns the descriptor budget of a listener. One that is subject to the node-wide limits (`has_node_limits`, see
-    /// [`Acceptor::serve`]) cannot use the reserved part.
+    /// Returns a listener's descriptor budget. A listener that is subject to the node-wide limits (`has_node_limits`,
+    /// see [`Acceptor::serve`]) cannot use the reserved part.
     fn budget(&self, has_node_limits: bool) -> usize {
         self.descriptors - if has_node_limits { self.reserved.load(Ordering::Relaxed) } else { 0 }
     }

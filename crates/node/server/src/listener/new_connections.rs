@@ -1,6 +1,5 @@
-//! Tracks connections that have not sent a request yet, or are still logging in. When file descriptors run out, the
-//! oldest of them is closed to admit the next client, so clients that only connect cannot lock out those that send
-//! requests.
+//! Tracks *silent* connections: those that have not sent a request yet, or are still logging in. When file descriptors
+//! run out, the oldest is closed to admit the next client, so idle sockets cannot lock out working clients.
 
 use std::sync::Arc;
 use std::time::Duration;

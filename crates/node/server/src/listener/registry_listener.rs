@@ -1,8 +1,9 @@
 //! The HTTP port of the schema registry, and of the API that produces and reads records.
 //!
 //! It uses the TLS and authentication settings of one of the broker's listeners, and shares the connection limits of
-//! those listeners. Unless `chronik.registry.security.listener` names that listener, one that authenticates is
-//! preferred, so that this port is never an easier way in. Client listeners are preferred to the inter-broker one.
+//! those listeners. `chronik.registry.security.listener` selects the listener. By default, a listener that
+//! authenticates is preferred, so that this port does not bypass authentication, and then a client listener is
+//! preferred to the inter-broker listener.
 
 use std::io::{self, ErrorKind};
 use std::pin::Pin;
@@ -20,14 +21,14 @@ use tokio::time::Sleep;
 const READ_BYTES: usize = 8 << 10;
 /// The most bytes of responses that wait for the socket.
 const WRITE_BYTES: usize = 64 << 10;
-/// A client that takes none of its response for this long is disconnected.
+/// A client that reads nothing of a pending response for this long is disconnected.
 const STALLED_MAX: Duration = Duration::from_secs(30);
 
 /// Returns the registry's address, with the name and protocol of the listener whose security it uses. `None`
 /// if the node serves no registry.
 ///
 /// # Errors
-/// `chronik.registry.security.listener` names no broker listener.
+/// `chronik.registry.security.listener` is not the name of a broker listener.
 pub(crate) fn endpoint(node: &NodeConfig, now: &BrokerConfig) -> anyhow::Result<Option<Endpoint>> {
     if !node.is_broker {
         return Ok(None);
@@ -63,8 +64,8 @@ impl<T> Stream<T> {
 impl<T: Transport> Stream<T> {
     /// Reads ahead, and fails if that shows that the client has closed the connection.
     ///
-    /// hyper stops reading once it has the start of a further request, so it would go on working for a client that has
-    /// left. But it flushes whenever its task is woken, so `poll_flush` calls this.
+    /// hyper stops reading once it has buffered the start of the next request, so it would not notice a disconnect and
+    /// would keep working. It does flush whenever its task is woken, so `poll_flush` calls this method.
     fn check_open(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         if self.input.len() >= READ_BYTES {
             return Ok(());

@@ -5,7 +5,7 @@ use tracing_subscriber::EnvFilter;
 
 /// The logger whose level applies to modules without one of their own.
 const ROOT: &str = "root";
-/// The loggers that are listed. Each covers the crates whose names begin with its own.
+/// The loggers that are reported to clients. Each covers all crates whose names begin with the logger's name.
 const PARTS: [&str; 15] = [
     "chronik",
     "chronik_broker",

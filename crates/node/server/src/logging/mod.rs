@@ -79,7 +79,7 @@ pub fn begin(filter: &str, to: impl Write + Send + 'static, format: Format) -> R
     Ok(Log(()))
 }
 
-/// Checks that every bare word in the filter is a level. `EnvFilter` would take any other word for a module name, and
+/// Checks that every bare word in the filter is a level. `EnvFilter` would treat any other word as a module name, and
 /// then log nothing else.
 fn check(filter: &str) -> Result<()> {
     let words = filter.split(',').map(str::trim).filter(|word| !word.contains(['=', '[']));
@@ -216,7 +216,7 @@ impl Write for &Lines {
     }
 }
 
-/// Returns the warning line that stands in for dropped lines.
+/// Returns the warning line that reports how many lines were dropped.
 fn gap(dropped: usize, format: Format) -> String {
     let mut time = String::new();
     // Ignore a formatting error: the line is useful without its timestamp.

@@ -18,8 +18,8 @@ use mimalloc::sys::{
 const INTERVAL: Duration = Duration::from_millis(200);
 /// A thread that has had no work for this long gives back its memory.
 pub(crate) const IDLE: Duration = Duration::from_secs(1);
-/// The stack of each thread that works for clients. Only the pages that it touches take memory. The decoders limit their
-/// depth to what fits into Rust's default of 2 MiB, as their tests show; the rest is a margin for their callers.
+/// The stack size of threads that serve clients. Only touched pages use memory. The decoders limit their recursion to
+/// what fits into Rust's default of 2 MiB, as their tests check; the rest is a margin for their callers.
 pub(crate) const STACK_BYTES: usize = 16 << 20;
 /// The process is quiet while it uses less than this share of one core.
 const QUIET_SHARE: f64 = 0.02;
@@ -30,7 +30,7 @@ const OPTIONS: [(mi_option_t, c_long, c_long); 4] = [
     // The delay before freed memory is purged, in ms (four times as long for whole pages). Without any delay,
     // replication would lose a third of its throughput.
     (mi_option_purge_delay, 1000, 50),
-    // The smallest range that is purged, in KiB. By default only whole huge pages are, and this process uses none.
+    // The smallest range that is purged, in KiB. The default purges only whole huge pages, which this process disables.
     (mi_option_arena_purge_min_size, 0, 64),
     // A thread never reclaims an abandoned page just because it frees a block in it.
     (mi_option_page_reclaim_on_free, 0, -1),

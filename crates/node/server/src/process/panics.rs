@@ -1,4 +1,4 @@
-//! The panic hook, which ends the process unless somebody catches the panic and deals with it.
+//! The panic hook. It logs the panic and aborts the process, unless the panicking code has been marked as survivable.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -24,7 +24,7 @@ pub struct NewRecord<'a> {
 
 /// Collects records into one batch.
 ///
-/// Without further calls: base offset 0, leader epoch -1 (as clients send it), no producer, create time.
+/// The defaults are base offset 0, leader epoch -1 (as clients send it), no producer, and `CreateTime`.
 #[derive(Clone, Debug)]
 pub struct BatchBuilder {
     fields: Fields,
@@ -82,19 +82,19 @@ impl BatchBuilder {
         }
     }
 
-    /// Offset of the first record.
+    /// Sets the offset of the first record.
     pub fn base_offset(mut self, offset: Offset) -> BatchBuilder {
         self.fields.base_offset = offset;
         self
     }
 
-    /// Epoch of the leader that appends the batch.
+    /// Sets the epoch of the leader that appends the batch.
     pub fn leader_epoch(mut self, epoch: LeaderEpoch) -> BatchBuilder {
         self.fields.leader_epoch = epoch;
         self
     }
 
-    /// Idempotent producer and its first sequence number (-1 for a transaction marker).
+    /// Sets the idempotent producer and its first sequence number (-1 for a transaction marker).
     pub fn producer(mut self, id: ProducerId, epoch: ProducerEpoch, base_sequence: i32) -> BatchBuilder {
         self.fields.producer_id = id;
         self.fields.producer_epoch = epoch;
@@ -108,7 +108,7 @@ impl BatchBuilder {
         self
     }
 
-    /// A control batch: its records' keys are [`ControlType::key`](super::ControlType::key).
+    /// Marks the batch as a control batch. Its records' keys must be [`ControlType::key`](super::ControlType::key).
     pub fn control(mut self) -> BatchBuilder {
         self.fields.attributes = self.fields.attributes.with_control(true);
         self

@@ -14,7 +14,7 @@ pub(super) fn crc32c(bytes: &[u8]) -> u32 {
     crc_fast::crc32_iscsi(bytes)
 }
 
-/// CRC-32C of bytes that come in pieces.
+/// Returns a digest for computing a CRC-32C incrementally.
 pub fn crc_digest() -> crc_fast::Digest {
     crc_fast::Digest::new(crc_fast::CrcAlgorithm::Crc32Iscsi)
 }

@@ -18,7 +18,7 @@ pub enum Entry<'a> {
 }
 
 impl<'a> Entry<'a> {
-    /// The entry at the start of `bytes`, which may go on after it.
+    /// Parses the entry at the start of `bytes`, ignoring any bytes after it.
     ///
     /// # Errors
     /// Those of [`Batch::parse`] and [`Message::parse`].

@@ -47,7 +47,7 @@ pub struct Header<'a> {
 }
 
 impl<'a> Header<'a> {
-    /// Views the header at the start of `bytes`, which may go on or end anywhere after it.
+    /// Parses the header at the start of `bytes`. The batch's body does not have to be present.
     ///
     /// # Errors
     /// `Truncated`, `Magic`, `Length`.
@@ -474,7 +474,7 @@ pub struct Batch<'a> {
 }
 
 impl<'a> Batch<'a> {
-    /// The batch at the start of `bytes`, which may go on after it.
+    /// Parses the batch at the start of `bytes`, ignoring any bytes after it.
     ///
     /// # Errors
     /// `Truncated`, `Magic`, `Length`.

@@ -40,7 +40,7 @@ struct Content<'a> {
 }
 
 impl<'a> Message<'a> {
-    /// The message at the start of `bytes`, which may go on after it.
+    /// Parses the message at the start of `bytes`, ignoring any bytes after it.
     ///
     /// # Errors
     /// `Truncated`, `Length`, `Magic`, `Record`.
@@ -112,7 +112,7 @@ impl<'a> Message<'a> {
     /// a producer or a leader epoch. Decompresses a wrapper.
     ///
     /// A wrapper that cannot be read counts as having its last offset and no records. Its checksum may well be right,
-    /// and a consumer may be able to read it, so it is no reason to truncate a log.
+    /// and a consumer may be able to read it, so it must not cause a log to be truncated.
     pub fn describe(self) -> OwnedHeader {
         let offsets = |records: &[Record<'_>]| (records[0].offset, records.len() as i32);
         let (first, record_count) =

@@ -113,7 +113,7 @@ impl ValidateOptions {
     }
 }
 
-/// Checks the one batch that `bytes` must be, and rewrites it if the topic's configuration requires that
+/// Validates the single batch in `bytes`, and rewrites it if the topic's configuration requires that
 /// (codec, log-append time). `bytes` is the partition's data of a produce request; it is shared, not copied.
 ///
 /// As in Kafka, a partial batch after the first is ignored, and the header's max timestamp is corrected.

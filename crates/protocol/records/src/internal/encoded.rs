@@ -1,7 +1,7 @@
 //! The records of coordinators in Kafka's encoding: a key that begins with its kind, a value that begins with its
 //! version.
 //!
-//! No value (a tombstone) deletes what the key names.
+//! A record with a null value (a tombstone) deletes its key.
 
 use bytes::Bytes;
 use chronik_types::codec::{Schema, Writer};
@@ -28,7 +28,7 @@ impl Encoded {
     }
 }
 
-/// Encodes a key after its kind. Keys have only version 0.
+/// Encodes `kind`, the record type, followed by `key`. Keys have only version 0.
 pub(crate) fn encode_key(kind: i16, key: &impl Schema) -> Bytes {
     let mut to = Writer::of_record();
     to.i16(kind);

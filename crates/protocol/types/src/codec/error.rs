@@ -93,7 +93,7 @@ pub enum EncodeError {
     /// The frame would not fit its four-byte size.
     #[error("frame of {0} bytes is larger than a frame can be")]
     TooLarge(usize),
-    /// A text of more than 32,767 bytes.
+    /// A string is longer than 32,767 bytes.
     #[error("a string is longer than 32767 bytes")]
     TextTooLong,
 }

@@ -69,7 +69,7 @@ pub trait Schema: Value {
         Self::read_at(&mut from, version)
     }
 
-    /// Encodes the record after its version as an `i16`.
+    /// Encodes the version as an `i16`, followed by the record.
     fn encode_versioned(&self, version: i16) -> Bytes {
         let mut to = Writer::of_record();
         to.i16(version);

@@ -39,9 +39,9 @@ const REQUEST_STRINGS_MAX: usize = 250_000;
 /// The first this many bytes of a string do not count towards [`REQUEST_REPEATED_BYTES_MAX`]. Every topic name is
 /// shorter.
 const SHORT_STRING_BYTES: usize = 255;
-/// Limit on the length of a request's longest string, less [`SHORT_STRING_BYTES`], times the request's number of array
-/// elements. Handlers copy, hash or quote a name for each element that it applies to, such as a group id for each
-/// partition.
+/// The limit on this product for a request: (longest string length - [`SHORT_STRING_BYTES`]) * number of array
+/// elements. It bounds the work of handlers that copy, hash or quote a name once per element, such as a group id once
+/// per partition.
 const REQUEST_REPEATED_BYTES_MAX: usize = 64 << 20;
 
 /// The running totals for a request's limits.
@@ -370,8 +370,8 @@ impl Reader {
         Ok(value)
     }
 
-    /// Reads a length or a count; `None` is null. The flexible encoding has it as a varint that is one too high, and
-    /// the classic one as a signed number of two or four bytes.
+    /// Reads a length or a count; `None` is null. The flexible encoding stores the length plus one as a varint. The
+    /// classic encoding stores the length as an `i16` or an `i32`.
     #[inline]
     fn length(&mut self, what: &'static str, classic_i16: bool) -> Result<Option<usize>, DecodeError> {
         let length = if self.flexible {
@@ -489,7 +489,7 @@ impl Reader {
         Ok(Some(count))
     }
 
-    /// An array whose elements take `min` bytes each at least.
+    /// Reads an array whose elements take at least `min` bytes each on the wire.
     ///
     /// # Errors
     /// The count is malformed or too large, or `element` fails.

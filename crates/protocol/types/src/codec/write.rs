@@ -20,7 +20,7 @@ pub struct Writer {
     version: i16,
     flexible: bool,
     buffer: BytesMut,
-    /// The first chunk, kept mutable until the size is known; its place in `chunks` holds an empty one.
+    /// The first chunk, kept mutable until the frame size is known. Until then `chunks[0]` is an empty placeholder.
     first: Option<BytesMut>,
     chunks: SmallVec<[Bytes; 3]>,
     done: usize,
@@ -125,7 +125,7 @@ impl Writer {
         write_uvarint(&mut self.buffer, value);
     }
 
-    /// A count of elements or of bytes; `None` is null.
+    /// Writes a count of elements or of bytes; `None` is null.
     #[inline]
     pub fn length(&mut self, length: Option<usize>) {
         if self.flexible {
@@ -152,7 +152,7 @@ impl Writer {
         }
     }
 
-    /// An error message. It may quote strings of the request, so it is cut to the length that a string can have.
+    /// Writes an error message, truncated to [`STRING_BYTES_MAX`] because it may quote long strings from the request.
     pub fn error_message(&mut self, text: Option<&str>) {
         self.nullable_string(text.map(|text| &text[..text.floor_char_boundary(STRING_BYTES_MAX)]));
     }
@@ -190,8 +190,8 @@ impl Writer {
         self.buffer.len()
     }
 
-    /// Writes the length of `len` bytes that are not in memory. Returns the index of the empty chunk that stands for
-    /// them in the frame.
+    /// Writes the length prefix for `len` bytes that are not in memory, and adds an empty chunk as their placeholder.
+    /// Returns the index of that chunk.
     pub fn bytes_elsewhere(&mut self, len: usize) -> usize {
         assert_eq!(self.tags_open, 0, "the bytes of a tagged field are contiguous");
         self.length(Some(len));
@@ -214,7 +214,7 @@ impl Writer {
         }
     }
 
-    /// A field that may be null in some versions.
+    /// Writes a field that is nullable in some versions.
     #[inline(never)]
     pub fn put_nullable<T: Nullable>(&mut self, field: &'static str, may_be_null: bool, value: Option<&T>) {
         match value {

@@ -2,7 +2,7 @@
 //!
 //! - A range whose start is beyond its end is empty, and does not panic.
 //! - `extract_if` removes all chosen entries at once, whether or not its result is used.
-//! - Of keys that are equal, `collect` keeps the first, with the last value.
+//! - For duplicate keys, `collect` keeps the first key and the last value.
 //! - `min` and `max` of an iterator visit all entries. `next` and `next_back` do not.
 
 use std::borrow::Borrow;
@@ -427,7 +427,7 @@ impl<K: Ord, V> SortedMap<K, V> {
         rest
     }
 
-    /// Moves all entries of `other` into this map. Its values replace those that are here.
+    /// Moves all entries of `other` into this map. If a key is in both, the value from `other` wins.
     pub fn append(&mut self, other: &mut Self) {
         self.extend(mem::take(other));
     }

@@ -1,8 +1,8 @@
 //! [`SortedMap`] and [`SortedSet`]: ordered collections with the interface of the standard library's B-trees.
 //!
-//! Order is behaviour here: what reaches a record, a response or a file must not depend on a hash or on the order of
-//! insertion. So most maps are ordered, with hundreds of key and value types, and the compiler builds each anew. These
-//! are two levels of sorted vectors, which is a fraction of a B-tree's code (docs/design/build.md#maps).
+//! Records, responses and files must not depend on hash order or insertion order, so most maps in Chronik are ordered.
+//! The compiler instantiates the map for hundreds of key and value types. These collections are two levels of sorted
+//! vectors, which compile to a fraction of a B-tree's code (docs/design/build.md#maps).
 //!
 //! A lookup is a binary search. An insertion or a removal also moves the entries of one chunk, and now and then the
 //! list of chunks, which stays cheap up to tens of millions of entries.

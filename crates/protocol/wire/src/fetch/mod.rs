@@ -24,6 +24,6 @@ const STREAM_TAG: u32 = 10_000;
 const EPOCH_START_TAG: u32 = 10_001;
 /// The first version with those fields.
 const STREAM_VERSION: i16 = 18;
-/// The number of a stream's requests that a leader keeps unanswered. That is also the number of responses that it can
-/// send ahead.
+/// How many Fetch requests of a replication stream a leader holds unanswered, and so how many responses it can send
+/// without waiting for the follower.
 pub const STREAM_REQUESTS: usize = 32;

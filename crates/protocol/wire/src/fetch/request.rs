@@ -41,8 +41,8 @@ pub struct FetchRequest {
     pub forgotten: Vec<ForgottenTopic>,
     /// The consumer's rack (v11); empty: unknown.
     pub rack_id: Name,
-    /// Set by a Chronik follower that asks for a stream (v18, tagged): the session epoch of the oldest request whose
-    /// response it has not processed.
+    /// Set by a Chronik follower that asks for streamed replication (v18, tagged): the session epoch of the oldest
+    /// request whose response the follower has not processed.
     pub stream_epoch: Option<i32>,
     /// The history of the sender's metadata log, in a fetch of that log (v13, tagged, Chronik's own).
     pub history: Option<Name>,

@@ -67,7 +67,7 @@ pub struct FetchedPartition {
     pub records: Records,
     /// In a stream (v18, tagged): the offset that was read from. In a compacted log the records may start later.
     pub continued_offset: Option<Offset>,
-    /// Where the leader's epoch starts, for a follower that awaits that (v18, tagged).
+    /// The first offset of the leader's epoch, for a follower that set `awaits_epoch_start` (v18, tagged).
     pub epoch_start: Option<Offset>,
 }
 

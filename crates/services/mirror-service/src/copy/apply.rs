@@ -1,5 +1,5 @@
-//! Checks a response, and then appends it. Both steps run on a thread for blocking work, so that no source keeps a
-//! network thread busy. The check yields the next fetch offsets, so the next request need not wait for the append.
+//! Checks a fetch response, and then appends it. Both steps run on a blocking thread, to keep the network threads
+//! free. The check yields the next fetch offsets, so the next request need not wait for the append.
 
 use std::sync::Arc;
 
@@ -116,8 +116,8 @@ fn append_one(
     if partition.offsets_in(*epoch).map_err(here)?.high_watermark < end {
         return Err(CopyError::Retriable("what was copied before is not yet committed here".to_owned()));
     }
-    // Count the batches before appending them. Their commit completes the forwarded batches, which are then no longer
-    // expected, and would be mistaken for direct writes to the source.
+    // Record the batches' producers before the append. Once a forwarded batch is committed here it is no longer
+    // tracked, so recording it later would mistake it for a direct write to the source.
     if assigned.is_watched() {
         let key = (partition.topic_id, partition.name.partition);
         let now = mirror.env().now();

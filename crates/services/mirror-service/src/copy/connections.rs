@@ -1,6 +1,6 @@
 //! Starts the fetchers' requests, and moves partitions between the fetchers of a group as its [`Width`] decides.
 //!
-//! A partition moves only while its fetcher has no request in flight, so no bytes are fetched in vain. It is prepared
+//! A partition moves only while its fetcher has no request in flight, so no fetched data is discarded. It is prepared
 //! (compared with the source) again when it moves, since another connection may reach a different log.
 
 use std::time::Duration;
@@ -88,7 +88,7 @@ impl Copies {
     }
 
     /// Restarts a failed fetcher's partitions on the first connection of their group. If the connection was an
-    /// additional one, the group also narrows, since the source may limit the number of connections.
+    /// additional one, the group also uses fewer connections, since the source may limit their number.
     pub(super) fn connection_failed(&mut self, mirror: &Mirror, id: FetcherId, error: &str) {
         self.restart_all(mirror, id, error);
         if let Some(width) = self.widths.get_mut(&id.group)

@@ -41,7 +41,7 @@ const COMMIT_WAIT_MAX: Duration = Duration::from_secs(1);
 const PROBE_AFTER: Duration = Duration::from_secs(2);
 /// Longer than a source may throttle a connection, since a probe that times out closes it.
 const PROBE_TIMEOUT: Duration = Duration::from_mins(2);
-/// The last version of Fetch that names topics, and the first with `last_fetched_epoch`.
+/// The last version of Fetch that identifies topics by name, and the first with `last_fetched_epoch`.
 const BY_NAME: i16 = 12;
 
 /// The key of a group of fetchers: only partitions that agree in these fields share a fetcher.
@@ -102,7 +102,7 @@ pub(super) struct Fetcher {
     checked_at: Option<Duration>,
     /// The bytes that the connection carries in [`RESPONSE_TIME`], or 0 if the connection is not the bottleneck.
     wanted_bytes: usize,
-    /// The responses since the group's last decision.
+    /// The throughput measured since the group's number of connections was last reviewed.
     pub(super) sample: Option<Sample>,
     /// Whether the session contains a topic that has been deleted and recreated. The fetcher then takes no more
     /// partitions, and is dropped after its current request.
@@ -111,7 +111,7 @@ pub(super) struct Fetcher {
     pub(super) commits: Vec<Arc<Wait>>,
     /// The send time of the last request whose response has been applied.
     pub(super) answered: Option<Millis>,
-    /// The elapsed time before which the source wants no request.
+    /// The elapsed time until which the source has throttled this connection.
     pub(super) throttled_until: Duration,
 }
 
@@ -195,8 +195,8 @@ impl Fetcher {
     }
 
     pub(super) fn want(&mut self, key: Key, source_epoch: LeaderEpoch, position: &Position) {
-        // Let the session forget the partition before adding it again. Only a partition that is new to a session is
-        // sure to be in the response, and one is needed even if the source has no batch to send.
+        // Let the session forget the partition before adding it again. The copy needs an answer even if the source has
+        // no batch to send, and only a partition that is new to a session is sure to be in the response.
         if self.session.is_forgetting(key) {
             if !self.session.is_empty() {
                 return self.due.push(key);
@@ -213,7 +213,7 @@ impl Fetcher {
         self.session.want(key, SentState { epoch: source_epoch, position });
     }
 
-    /// Whether the connection has broken since the last response. The next one may lead to another log.
+    /// Whether the connection has broken since the last response. A new connection may reach a different log.
     pub(super) fn is_disconnected(&self) -> bool {
         self.checked_at.is_some() && !self.channel.is_open()
     }
@@ -260,8 +260,8 @@ impl Fetcher {
         Some(sample)
     }
 
-    /// Takes the response that has arrived, once the previous one is appended. The future yields it when the previous
-    /// one is committed, or after [`COMMIT_WAIT_MAX`].
+    /// Takes the waiting response, provided that the previous response is appended. The returned future resolves when
+    /// the previous response is also committed, or after [`COMMIT_WAIT_MAX`].
     pub(super) fn take_arrived<'a>(&mut self, mirror: &'a Mirror) -> Option<BoxFuture<'a, Fetched>> {
         let fetched = self.arrived.take_if(|_| !self.is_appending)?;
         let commits = std::mem::take(&mut self.commits);

@@ -1,9 +1,9 @@
-//! Finds out whether the source's log ends in a gap, as a compacted one can after an unclean election. No fetch gets
-//! past that until somebody writes, so the copy fills it with an empty batch.
+//! Detects whether the source's log ends in a gap, as a compacted log can after an unclean election. Fetches cannot
+//! get past such a gap until a producer writes again, so the copy fills the gap with an empty batch.
 //!
-//! A mistake would skip records, and an empty response proves nothing: a size limit or a slow bucket causes one too.
-//! So the offsets must be on the leader's disk, fetches of this partition alone must find nothing at either end,
-//! and a search by time must find nothing in between.
+//! A false positive would skip records, and a size limit or slow tiered storage can also cause an empty response. So a
+//! gap is reported only if its offsets are in the leader's local log, single-partition fetches at its first and last
+//! offset return nothing, and a lookup by timestamp finds no record in it.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -20,7 +20,7 @@ use super::recover::epoch_end;
 use crate::mirror::Mirror;
 
 const READ: Read = Read { bytes_max: 1, wait: Duration::from_millis(50), is_committed: false };
-/// The most epochs that are asked for in search of the gap's.
+/// The maximum number of OffsetForLeaderEpoch requests sent to find a gap's epoch.
 const EPOCHS_MAX: usize = 64;
 
 /// Returns the gap, if the source has no batch from `from` to its high watermark. `last_record` is the timestamp of the
@@ -59,7 +59,7 @@ pub(super) async fn find(
     Ok(Some(Gap { from, until: offsets.end, epoch, source_epoch: leader.partition.leader_epoch }))
 }
 
-/// Returns the epoch of the last of `offsets`, or none if the source does not tell.
+/// Returns the epoch of the last of `offsets`, or `LeaderEpoch::NONE` if the source does not report it.
 async fn last_epoch(mirror: &Mirror, leader: &Leader, offsets: &Range<Offset>) -> Result<LeaderEpoch, Error> {
     let mut epoch = leader.partition.leader_epoch;
     for _ in 0..EPOCHS_MAX {

@@ -1,5 +1,5 @@
-//! Tracks the lag of a copy in time. The copy is complete as of the last time at which the source had no committed
-//! record that is not committed here now.
+//! Tracks the time lag of a mirrored partition. The copy is *complete as of* time T if every record that the source had
+//! committed at T is now committed locally.
 //!
 //! Times are those at which fetches were sent, so the lag is never reported as less than it is.
 
@@ -9,7 +9,7 @@ use chronik_types::{Millis, Offset};
 pub(super) struct Lag {
     /// The latest time as of which the copy is known to be complete.
     reached: Option<Millis>,
-    /// The oldest high watermark of the source that is not reached, and the newest, each with its time.
+    /// Two of the source's high watermarks, with their times: the oldest not yet reached locally, and the newest.
     pending: Option<[(Offset, Millis); 2]>,
 }
 
@@ -19,8 +19,8 @@ impl Lag {
         self.pending.map(|[_, (end, _)]| end)
     }
 
-    /// Returns the time as of which a copy that is `committed` this far is complete. `unchanged` is the last time at
-    /// which the source's high watermark was still the one last seen.
+    /// Returns the time as of which the copy is complete, given the local high watermark `committed`. `unchanged` is
+    /// the last time at which the source confirmed that its high watermark had not moved.
     pub(super) fn as_of(&self, committed: Offset, unchanged: Option<Millis>) -> Option<Millis> {
         match self.pending {
             Some([_, (end, at)]) if end <= committed => Some(at).max(unchanged),

@@ -2,8 +2,8 @@
 //! appends as a follower does.
 //!
 //! A partition waits, is [prepared](prepare), and is then fetched until an error occurs. After every error it is
-//! prepared again, which compares its log with the source's. So a failure is never stored: each leader detects it anew,
-//! and it ends by itself if the source gets its records back.
+//! prepared again, which compares its log with the source's. So a failure is never persisted: each new leader detects
+//! it again, and it clears if the source regains the missing records.
 
 mod apply;
 mod connections;
@@ -95,15 +95,15 @@ struct Copy {
     watched_since: Millis,
     /// The elapsed time before which no search for a gap begins.
     next_gap_search: Duration,
-    /// The time of the last record.
+    /// The timestamp of the last copied record.
     last_record: Option<Millis>,
     /// The value of `last_record` before the last append. All records before that append are committed.
     earlier_record: Option<Millis>,
     /// When the log was last seen empty.
     was_empty: Option<Millis>,
-    /// Where the log must start for the copy to go on.
+    /// The offset to which the log start must be raised, if copying began above offset 0.
     start: Offset,
-    /// The source's log start, as far as the copy has reached it.
+    /// The highest log start offset of the source that the copy has reached.
     source_start: Offset,
 }
 
@@ -188,8 +188,8 @@ impl Copy {
         fetchers.get(fetcher)?.answered
     }
 
-    /// Returns the time up to which any producer that still writes to the source would have been noticed. A topic that
-    /// does not forward checks no batches, so it knows this only while the source has no new records.
+    /// Returns the time up to which any producer that still writes to the source would have been noticed. If batches
+    /// are not checked for such producers, the time is known only while the source has no new records.
     fn watched_until(&self, fetchers: &SortedMap<FetcherId, Fetcher>, now: Millis) -> Option<Millis> {
         if self.assigned.is_watched() {
             return Some(now);
@@ -300,7 +300,7 @@ impl Copies {
         self.copies.get(&key).is_some_and(|copy| copy.failure.is_none())
     }
 
-    /// Follows a new image. Only the partitions of changed topics are looked at.
+    /// Updates the set of copied partitions for a new metadata image. Unchanged topics are skipped.
     fn assign(&mut self, mirror: &Mirror, view: &View) {
         let mut former = std::mem::take(&mut self.topics);
         let has_same_config =
@@ -327,8 +327,8 @@ impl Copies {
         }
     }
 
-    /// Assigns the partitions of a topic that this broker leads, and removes the others. Returns false if one that it
-    /// leads is not open yet.
+    /// Assigns those partitions of `topic` that this broker leads, and removes the rest. Returns false if the log of a
+    /// led partition is not open yet.
     fn assign_topic(&mut self, mirror: &Mirror, topic: &Topic, of: &MirroredTopic) -> bool {
         let mut is_complete = true;
         for (&index, registered) in &topic.partitions {
@@ -457,7 +457,7 @@ impl Copies {
         self.wait(ticket.0, Some(mirror.env().elapsed() + pause));
     }
 
-    /// Starts the preparations and fetches that are due. Returns the elapsed time at which more will be.
+    /// Starts the preparations and fetches that are due. Returns the elapsed time at which to call this again.
     fn start_due<'a>(
         &mut self,
         mirror: &'a Arc<Mirror>,

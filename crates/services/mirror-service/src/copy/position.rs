@@ -1,8 +1,8 @@
 //! A copy's position in the source's log, and how a fetch response advances it. No I/O.
 //!
-//! Epochs do not show every difference: a lone ZooKeeper broker keeps its epoch over a crash, and an old source does not
-//! say that a topic was made again. So a copy begins by fetching its own last batch once more, the *anchor*, and goes on
-//! only if the source still has it.
+//! Epochs do not reveal every divergence: a lone ZooKeeper-mode broker keeps its epoch across a crash, and an old
+//! source does not report that a topic was recreated. So a copy begins by refetching its own last batch, the *anchor*,
+//! and continues only if the source still has that batch.
 
 use bytes::Bytes;
 use chronik_metadata::mirror::{EPOCH_GAP, Failure, Remedy};
@@ -20,7 +20,7 @@ const GAP_MAX: i64 = 1 << 40;
 /// batches.
 const UPGRADED_BYTES_MAX: usize = 64 << 20;
 
-/// A disagreement with the source, which must be checked before the copy goes on.
+/// A disagreement with the source, which must be checked before copying continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mismatch {
     /// The source's log may start after the copy's end, or end before it.
@@ -47,7 +47,7 @@ impl CopyError {
 /// What the topic's settings say about gaps in the source's offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Gaps {
-    /// The topic is not compacted, so gaps are filled with empty batches. Log recovery would take a gap for corruption.
+    /// The topic is not compacted, so gaps are filled with empty batches. Log recovery would treat a gap as corruption.
     Filled,
     Kept,
     /// The copy has been behind for longer than `delete.retention.ms`, so a gap may hide a tombstone or a marker. Gaps
@@ -62,9 +62,9 @@ pub(super) enum Gaps {
 pub(super) struct Gap {
     pub(super) from: Offset,
     pub(super) until: Offset,
-    /// The epoch in which the last of them was written.
+    /// The epoch in which the gap's last offset was written.
     pub(super) epoch: LeaderEpoch,
-    /// The epoch of the leader that lacks them. Another replica may not have compacted them yet.
+    /// The epoch of the source's leader whose log has the gap. Another replica may still have the records.
     pub(super) source_epoch: LeaderEpoch,
 }
 
@@ -72,7 +72,7 @@ pub(super) struct Gap {
 pub(super) struct Position {
     /// The end of the log here.
     pub(super) end: Offset,
-    /// The first offset that is wanted. It is above `end` if the copy begins later than the log.
+    /// The next offset to copy. It is above `end` if copying starts beyond the local log end.
     pub(super) next: Offset,
     /// The epoch of the log's last batch, or 0.
     pub(super) epoch: LeaderEpoch,
@@ -123,8 +123,8 @@ impl Position {
         if is_sent { self.epoch } else { LeaderEpoch::NONE }
     }
 
-    /// Takes the source's `start` and high watermark into account, after [`Mismatch::Range`]. `is_empty` says that the
-    /// log here has neither records nor open transactions, so that nothing depends on what is skipped.
+    /// Fits the position to the source's log `start` and high watermark, for a new copy or after [`Mismatch::Range`].
+    /// Offsets may be skipped only if `is_empty`: the local log has neither records nor open transactions.
     pub(super) fn locate(
         &mut self,
         start: Offset,
@@ -249,7 +249,7 @@ impl Position {
     }
 
     /// Compares the anchor with the first batch that the source returns for it. Returns false if compaction has removed
-    /// it there: the next fetch then asks with the epoch.
+    /// the anchor at the source. The next fetch then relies on `last_fetched_epoch` to detect a divergence.
     fn confirm(&mut self, theirs: Header<'_>, gaps: Gaps) -> Result<bool, CopyError> {
         let Some(anchor) = self.anchor.take() else { return Ok(true) };
         let is_compacted = matches!(gaps, Gaps::Kept | Gaps::Refused { is_compacted: true });
@@ -308,7 +308,7 @@ fn is_written_elsewhere(own: Header<'_>, theirs: Header<'_>) -> bool {
     own >= EPOCH_GAP && (0..own).contains(&theirs.leader_epoch().0)
 }
 
-/// Whether two batches are the same one, of which compaction on either side may have removed records.
+/// Whether two batches are the same, allowing for records that compaction has removed on either side.
 fn is_same(own: Header<'_>, theirs: Header<'_>, is_compacted: bool) -> bool {
     if own.base_offset() != theirs.base_offset() || own.last_offset() != theirs.last_offset() {
         return false;
@@ -331,7 +331,7 @@ struct Runs {
 }
 
 impl Runs {
-    /// Adds a valid batch, with `epoch` in its header. The checksum does not cover that.
+    /// Adds a valid batch, and writes `epoch` into its header. The CRC stays valid, since it does not cover the epoch.
     fn push(&mut self, batch: &[u8], epoch: LeaderEpoch) {
         let header = Header::parse(batch).expect("the batch has been parsed or built");
         if self.runs.is_empty() || header.next_offset().0 - self.base.0 > SPAN_MAX {

@@ -22,7 +22,7 @@ use super::recover;
 use crate::mirror::Mirror;
 use crate::source::{by_name, explain};
 
-/// How long the source's offsets are looked for.
+/// The timeout of an offset lookup at the source, and of reading a batch from the object store.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A partition that this broker leads, and is to copy.
@@ -126,7 +126,7 @@ fn leader(mirror: &Mirror, one: &Assigned) -> Result<Leader, CopyError> {
     Ok(leader)
 }
 
-/// Has the controller raise the leader epochs that are too near the source's. Those partitions are then assigned anew.
+/// Has the controller raise each leader epoch that is not far enough above the source's. The partition is then retried.
 async fn raise_epochs(
     mirror: &Mirror,
     all: &[(Assigned, History)],

@@ -159,8 +159,8 @@ async fn divergence(mirror: &Mirror, one: &Assigned, leader: &Leader) -> Result<
                 && own_epoch(batch.base_offset()) != Some(batch.leader_epoch())
         }
         None if fetched.high_watermark < to => return Err(ErrorCode::OffsetNotAvailable.into()),
-        // The source must be in a later epoch. If it went on in ours, a local follower that is offline now would never
-        // detect the truncation.
+        // The source must be in a later epoch. If it kept writing in the epoch of the truncated records, a local
+        // follower that is offline now would never detect the truncation.
         None => fetched.high_watermark == to && Some(leader.partition.leader_epoch) > own_epoch(to),
     };
     if !is_confirmed {

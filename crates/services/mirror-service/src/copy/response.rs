@@ -19,13 +19,13 @@ use super::position::{CopyError, Gap};
 use super::{BACKLOG_OFFSETS, Copies, Event, Running, Step, TICK, Ticket, gap};
 use crate::mirror::{Mirror, View};
 
-/// The least time between two searches for a gap at the end of a partition's source.
+/// The minimum time between two searches for a gap at the end of a partition's log at the source.
 const GAP_RECHECK: Duration = Duration::from_secs(2);
-/// The longest throttle time of a source that is honoured.
+/// The cap on the pause that one response can cause, through the source's throttle time or the mirror's rate limit.
 const THROTTLE_MAX: Duration = Duration::from_mins(1);
 
 impl Copies {
-    /// Takes a response, and returns the work of checking it.
+    /// Handles a fetch response, and returns the future that checks its batches.
     pub(super) fn fetched<'a>(
         &mut self,
         mirror: &'a Arc<Mirror>,
@@ -95,7 +95,7 @@ impl Copies {
         Some(Box::pin(async move { Event::Checked(id, transfer, tickets, results.await) }))
     }
 
-    /// Advances the fetch offsets, and returns the work of appending the response.
+    /// Advances the fetch offsets, and returns the future that appends the response's batches.
     pub(super) fn checked<'a>(
         &mut self,
         mirror: &'a Arc<Mirror>,

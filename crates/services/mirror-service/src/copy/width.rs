@@ -1,11 +1,11 @@
 //! Decides the *width* of a group of fetchers: how many connections fetch from one broker of the source. No I/O.
 //!
 //! A connection carries one TCP window per round trip, and we cannot set the source's window. That limit looks the same
-//! as a saturated network, so more connections are tried, and are kept only if the rate rises.
+//! as a saturated network, so a *trial* opens more connections, and keeps them only if the rate rises.
 
 use std::time::Duration;
 
-/// The numbers of connections. The steps are large, because a trial takes seconds and must stand out from the noise.
+/// The possible widths. The steps are large, because a trial takes seconds and its gain must stand out from the noise.
 const CONNECTIONS: [usize; 3] = [1, 8, 16];
 /// A trial succeeds if the rate rises by this factor.
 const GAIN_MIN: f64 = 1.15;
@@ -26,7 +26,7 @@ pub(super) struct Sample {
     pub(super) responses: u32,
     pub(super) bytes: usize,
     pub(super) time: Duration,
-    /// The part of `time` in which a request was on its way. The rest went to the disk here, or to a throttle.
+    /// The part of `time` in which a request was in flight. The rest was spent on local disk writes or throttling.
     pub(super) waited: Duration,
     /// The number of partitions that were still behind the source after a response; the minimum over the responses.
     pub(super) behind: usize,
@@ -121,7 +121,7 @@ impl Width {
         Some(Change::Spread)
     }
 
-    /// Takes back the last widening, because it has not helped, or the source has not served one of its connections.
+    /// Undoes the last widening and postpones the next trial. Called if a trial or an added connection has failed.
     pub(super) fn back_off(&mut self, now: Duration) {
         self.narrow(now);
         self.next_trial = now + TRIAL_PAUSE;
@@ -133,7 +133,7 @@ impl Width {
     }
 }
 
-/// Evens out the items of the connections. Returns each item that moves, with its old and its new connection.
+/// Balances `items`, one list per connection. Returns each item that moves, with its old and its new connection.
 pub(super) fn spread<T>(mut items: Vec<Vec<T>>) -> Vec<(T, usize, usize)> {
     let mut counts: Vec<usize> = items.iter().map(Vec::len).collect();
     let next = || {

@@ -42,7 +42,7 @@ pub(super) async fn set(mirror: &Mirror, topics: &[Name]) -> Result<(), Error> {
     apply(mirror, topics, fenced).await
 }
 
-/// Gives the source's topics the settings that they had, or the source's defaults if it has never revealed them.
+/// Restores the original settings of the source's topics. A setting whose original is unknown reverts to the default.
 pub(super) async fn lift(mirror: &Mirror, topics: &[Name]) -> Result<(), Error> {
     let mirrored = mirror.view().topics;
     let original = |topic: &Name| {

@@ -24,7 +24,7 @@ pub(super) const FENCING_TIMEOUT: Duration = Duration::from_secs(10);
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long the source must append no records. Its leaders may apply a setting just after they have reported it.
 const QUIET_PERIOD: Duration = Duration::from_millis(150);
-/// How often fencing may fail before the cut-over is given up.
+/// The number of failed fencing attempts after which the cut-over is abandoned.
 const FAILURES_MAX: u32 = 3;
 
 pub(super) type Offsets = SortedMap<TopicPartition, Offset>;
@@ -56,7 +56,7 @@ pub(super) enum Request {
     ValidateFence,
     /// Create the coordinators' topics, so that this is not done while producers are held.
     PrepareCoordinators,
-    /// Copy the source's settings once more. A retention that was raised just now must hold after the move.
+    /// Copy the source's settings once more, so that a recently raised retention still applies after the cut-over.
     FollowSettings,
     /// Have the controller confirm the topics' state, and that this broker still coordinates the mirror.
     Confirm(MirrorState),
@@ -192,8 +192,8 @@ impl Attempt {
         })
     }
 
-    /// Performs a step in the state `stopping`, which waits for the transactions that are open now. Later ones have
-    /// live producers, and should end soon.
+    /// Performs a step in the state `stopping`, which waits for the transactions that are open now. Transactions that
+    /// begin later are not waited for: their producers are alive, so they should end soon.
     fn stop(&mut self, response: Response) -> Action {
         match (self.phase, response) {
             (Phase::New, Response::Done) if self.fences => {
@@ -254,7 +254,7 @@ impl Attempt {
                 let delay = (self.ends_read_at + QUIET_PERIOD).saturating_sub(self.now);
                 self.send_after(delay, Phase::RereadingEnds, Request::LogEnds)
             }
-            // Fenced producers cause abort markers for as long as they retry, so the ends may never stand still.
+            // Fenced producers cause abort markers for as long as they retry, so ignore growth that is only markers.
             (Phase::RereadingEnds, Response::Offsets(to)) => {
                 let from = std::mem::replace(&mut self.ends, to.clone());
                 self.send(Phase::SkippingMarkers, Request::SkipMarkers { from, to })

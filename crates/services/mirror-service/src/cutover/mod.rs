@@ -1,10 +1,10 @@
-//! The cut-over: the source is fenced, the rest is copied, and the topics take their own writes.
+//! The cut-over: the source is fenced, the remaining records are copied, and the local topics become writable.
 //!
-//! - `stopping`: wait until the transactions that were open at the source have ended. Producers go on.
+//! - `stopping`: wait until the transactions that were open at the source have ended. Producers keep writing.
 //! - `fencing`: producers here wait, and the source gets the [`fence`]. When all is copied, the topics are `moved`.
-//! - `unfencing`: that has failed, and the source gets its settings back.
+//! - `unfencing`: fencing has failed, and the source's settings are restored.
 //!
-//! [`machine`] decides. This file performs its requests, and has the controller store the next state.
+//! [`machine`] decides each step. This file performs its requests, and has the controller store the next state.
 
 mod fence;
 mod machine;

@@ -46,7 +46,7 @@ pub(super) async fn list_each(
     Ok(found)
 }
 
-/// Returns the ends of the source's logs, or its high watermarks if it does not reveal those.
+/// Returns the source's log end offsets, falling back to its high watermarks if it does not report log ends.
 pub(super) async fn log_ends(source: &Source, topics: &[Name]) -> Result<Offsets, Error> {
     let of_leaders = list(source, topics, Lookup { replica: DEBUGGING_REPLICA, ..Lookup::at(LATEST) });
     let (ends, of_leaders) = join(list(source, topics, Lookup::at(LATEST)), of_leaders).await;
@@ -61,7 +61,7 @@ pub(super) async fn log_ends(source: &Source, topics: &[Name]) -> Result<Offsets
 /// fetch fails.
 pub(super) async fn skip_markers(source: &Source, mut from: Offsets, to: &Offsets) -> Offsets {
     let behind: Vec<_> = from.iter_mut().filter(|(at, offset)| Some(&**offset) < to.get(at)).collect();
-    // A fetch names one topic.
+    // Send one fetch per topic.
     let mut fetches = Vec::new();
     for of_topic in behind.chunk_by(|a, b| a.0.topic == b.0.topic) {
         let (partitions, offsets): (Vec<_>, Vec<_>) =

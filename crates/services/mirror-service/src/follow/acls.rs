@@ -8,8 +8,8 @@
 //! Nor does a copied ACL grant more than its original. It grants no writes to the registry's topic, which need an ACL
 //! with exactly that name, and no access to a group or transactional id that belongs to this cluster.
 //!
-//! The members of a group of users are not copied, since they would get its rights on this cluster's own topics.
-//! While a copied DENY for a group would miss one of them, no new right is copied and no DENY is removed.
+//! User group memberships are not copied, since the members would gain the group's rights on this cluster's own topics.
+//! While a group with a copied DENY lacks one of its members here, no new ALLOW is copied and no DENY is removed.
 
 use std::time::Duration;
 
@@ -126,8 +126,8 @@ async fn copy(mirror: &Mirror) -> Result<(), Error> {
     }
 }
 
-/// Removes from `missing` the ACLs that would grant a new right on one of the `local` resources, this cluster's own. If
-/// those cannot be listed, it removes every ALLOW for this resource type. Fails if it has removed any.
+/// Removes from `missing` the ACLs that would grant a new right on one of this cluster's own resources, `local`. If
+/// `local` fails, removes every ALLOW for this resource type. Returns an error if any ACL was removed.
 async fn withhold(
     mirror: &Mirror,
     missing: &mut Vec<&Acl>,
@@ -187,7 +187,7 @@ fn narrow(acl: &Acl, (resource, pattern, name): &Target) -> Option<Acl> {
     })
 }
 
-/// Returns the ACLs to have here. `known` has the mirrored topics, and the source's groups and
+/// Returns the copied ACLs that this cluster should have. `known` has the mirrored topics, and the source's groups and
 /// transactional ids. `schemas` is the registry's topic.
 fn select(
     source: &[Acl],

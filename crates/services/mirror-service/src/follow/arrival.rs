@@ -1,8 +1,8 @@
 //! Handles the *arrival* of a group: before a group that moves here from the source may consume, its latest offsets are
 //! copied from there.
 //!
-//! Only a group with copied offsets waits, or a request that names a mirrored topic. It waits for as long as the copy
-//! is behind those offsets, but not for a source that is gone.
+//! A request waits only if its group has copied offsets, or if it refers to a mirrored topic. It waits until the
+//! mirror has copied the records below those offsets, or until the source is considered gone.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,8 +24,8 @@ use crate::mirror::{Mirror, View};
 /// How long a request is parked. A member is then told to try again, and any other client gets the offsets as they are.
 const PARK_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// If no request has waited for an arrival for this long, the arrival is abandoned, and the group's offsets go on
-/// following the source.
+/// If no request has waited for an arrival for this long, the arrival is abandoned, and the group's offsets continue
+/// to be copied from the source.
 const ARRIVAL_EXPIRY: Duration = Duration::from_secs(10);
 
 impl Mirrors {

@@ -26,15 +26,15 @@ const BACKOFF: Backoff = Backoff::from_millis(10, 1000);
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a round waits for the markers of the transactions that are open at the source.
 const MARKERS_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a copy is waited for before the source is asked whether it still has the records.
+/// How often, while the mirror is catching up, the barrier checks that the source still has the awaited records.
 const SOURCE_RECHECK: Duration = Duration::from_secs(2);
-/// How long an arriving group waits for topics in which it has no offsets. After that, any wait is reported.
+/// How long an arriving group waits for topics in which it has no offsets. Any longer wait is reported as a problem.
 const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Why offsets are copied.
 pub(super) enum Trigger {
     Periodic,
-    /// A client that is no member of the group sends OffsetFetch.
+    /// A client that is not a member of the group sends OffsetFetch.
     Fetch,
     /// The group's first member joins here, so this is the last copy.
     Arrival,
@@ -42,7 +42,7 @@ pub(super) enum Trigger {
     Cutover(SortedSet<Name>),
 }
 
-/// An offset for each of some partitions.
+/// End offsets by partition.
 pub(super) type Ends = SortedMap<TopicPartition, Offset>;
 
 #[derive(Debug, PartialEq, Eq)]
@@ -65,8 +65,8 @@ fn compare(state: MirrorState, status: Option<&PartitionStatus>, end: Offset, is
     }
 }
 
-/// Waits for the copy. Returns the highest offset that each partition may get. `needed` has the topics whose offsets
-/// have changed.
+/// Waits for the mirror to catch up. Returns the highest offset that a group may commit in each partition. `needed` has
+/// the topics in which the groups' offsets have changed.
 pub(super) async fn wait(
     mirror: &Mirror,
     needed: &SortedSet<Name>,
@@ -159,7 +159,7 @@ pub(super) async fn wait(
     Ok(passed)
 }
 
-/// Returns the topics of `moved` that the source has created again. Its offsets in those belong to other records.
+/// Returns the topics of `moved` that were recreated at the source, so that its offsets refer to different records.
 async fn replaced_at_source(mirror: &Mirror, moved: &[TopicPartition]) -> Result<SortedSet<Name>, Error> {
     let names: SortedSet<Name> = moved.iter().map(|one| one.topic.clone()).collect();
     if names.is_empty() {
@@ -187,8 +187,8 @@ fn is_leaderless(error: &ClientError) -> bool {
     matches!(error, ClientError::NoLeader | ClientError::Refused { code: ErrorCode::LeaderNotAvailable, .. })
 }
 
-/// Fails if the source no longer reaches one of `ends`: it has lost records, or its topic was made again. The copy might
-/// never get there, and the snapshot is out of date.
+/// Fails if the source's high watermark has fallen below one of `ends`, because it lost records or the topic was
+/// recreated. The mirror might then never reach `ends`, and the offsets read from the source are stale.
 async fn check_still_at_source(mirror: &Mirror, ends: &Ends) -> Result<(), Error> {
     let (now, _) = known_ends(mirror, ends.keys().cloned().collect(), false, &|_| false).await;
     now.iter().find(|(one, end)| **end < ends[*one]).map_or(Ok(()), |(one, end)| {
@@ -242,8 +242,8 @@ async fn known_ends(
     (ends, problem)
 }
 
-/// Moves `ends` past the markers of the transactions that are open below them. A transaction's offsets can be read before
-/// its other markers are written, and a failover without those would abort its output.
+/// Moves `ends` past the markers of the transactions that are open below them. A transaction's offset commits can be
+/// visible before all of its markers are written, and a failover without the missing markers would abort its output.
 async fn include_markers(mirror: &Mirror, ends: &mut Ends) -> Result<(), Error> {
     let deadline = mirror.env().elapsed() + MARKERS_TIMEOUT;
     let mut backoff = BACKOFF;

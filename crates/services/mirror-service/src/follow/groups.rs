@@ -59,8 +59,8 @@ impl Snapshot {
 struct Limit {
     end: Offset,
     leader_epoch: LeaderEpoch,
-    /// Whether an offset that the source lacks is deleted. After a cut-over the source may be cleared out, and
-    /// after a failback it may never have had the group.
+    /// Whether a copied offset is deleted when the source no longer has it. False after a cut-over, since the source
+    /// may be wiped, and after a failback, since the source may never have had the group.
     deletes: bool,
 }
 
@@ -198,7 +198,8 @@ pub(super) fn are_loaded(mirror: &Mirror, view: &View) -> bool {
         && shards.iter().all(|shard| shard.inspect(|_| ()).is_some())
 }
 
-/// Returns the groups to ask for even if the source does not list them: those with copies, and those that are named.
+/// Returns the groups to fetch even if the source does not list them: groups that have copied offsets, and groups that
+/// the mirror's settings specify without a wildcard.
 fn known_here(mirror: &Mirror, view: &View) -> SortedSet<Name> {
     let named = view.config.groups.iter().filter(|pattern| !pattern.contains(['*', '?']));
     let mut names: SortedSet<Name> = named.map(|name| name.as_str().into()).collect();
@@ -312,8 +313,8 @@ pub(super) fn write<'a>(
         // The lock keeps the commits in the order of their snapshots.
         let followed = &mut *mirror.followed.lock();
         let group = followed.groups.entry(name.clone()).or_default();
-        // The coordinator ignores periodic copies for a topic that has subscribers, so the last copy is written even if
-        // a newer snapshot was.
+        // Skip outdated snapshots, but not the group's final copy: the coordinator ignores periodic copies for a topic
+        // that has subscribers, so the newer snapshot may have had no effect.
         if snapshot.number <= followed.rewound || snapshot.number <= group.snapshot && !is_last {
             offsets.clear();
         } else if agrees || !ends.is_empty() {
@@ -375,8 +376,8 @@ fn reset(group: &Name, starts: &Changes) -> CopyShareOffsets {
     CopyShareOffsets(AlterShareGroupOffsetsRequest { group_id: group.clone(), topics: topics.collect() })
 }
 
-/// The last step of a recovery: moves the offsets that this broker coordinates back to the log ends of `topics`, where
-/// they are beyond them. The topics must be in `state`: recovering, or stopped meanwhile.
+/// Caps the committed offsets of this broker's groups at the log ends of `topics`, as the last step of a recovery. The
+/// topics must be in `state`: recovering, or stopped during the recovery.
 pub(crate) async fn rewind(mirror: &Mirror, topics: &[Name], state: MirrorState) -> Result<(), Error> {
     // A group coordinator that has not yet learned of a failback would leave the offsets as they are.
     let known = |topic: &Name| mirror.cluster().image().state.mirrored(topic).map(|of| of.state);

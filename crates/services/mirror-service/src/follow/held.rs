@@ -1,4 +1,4 @@
-//! Ends the transaction that a producer has left open at the source, when its address was switched before the cut-over.
+//! Ends the transaction that a producer left open at the source when it moved to this cluster before the cut-over.
 //!
 //! The producer is held here until the cut-over, and the cut-over waits for its transaction, so both would wait for the
 //! transaction's timeout. All records of that transaction were written at the source, so the producer's EndTxn is
@@ -48,7 +48,7 @@ impl Mirrors {
         Box::pin(end).await.map(Some).map_err(|_| wait)
     }
 
-    /// Has the source abort the open transaction of a producer that waits here for the cut-over. It never waits.
+    /// Has the source abort the open transaction of a producer that waits here for the cut-over. Returns immediately.
     pub fn interrupt_producer(&self, id: &Name, producer: Producer) {
         let Some(mirror) = self.awaiting_cutover() else { return };
         {

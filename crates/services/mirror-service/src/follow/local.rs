@@ -1,4 +1,4 @@
-//! Asks all coordinators of this cluster for the groups and transactional ids that a source's could be mistaken for.
+//! Lists this cluster's own groups and transactional ids, to detect collisions with those of a mirror's source.
 
 use std::sync::Arc;
 
@@ -53,13 +53,13 @@ fn list<C: Coordinator>(
     indexes.filter_map(|index| Some((*index, shards.get(*index)?.inspect(&names)?))).collect()
 }
 
-/// Returns the groups that read a topic which is not the mirror's.
+/// Returns the groups that consume a topic outside this mirror.
 pub(super) async fn groups(mirror: &Mirror) -> Result<SortedSet<String>, Error> {
     ask(mirror, CoordinatorTopic::GROUPS, &ListLocalGroups { mirror: mirror.name.to_string() }).await
 }
 
-/// Returns the local transactional ids that have this producer id. Without `producer`, returns all that were used here,
-/// rather than only imported.
+/// Returns the local transactional ids that have this producer id. Without `producer`, returns every id that a producer
+/// has used on this cluster, which excludes ids that were only imported from a source.
 pub(super) async fn transactional_ids(
     mirror: &Mirror,
     producer: Option<ProducerId>,

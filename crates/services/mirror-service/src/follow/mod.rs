@@ -31,12 +31,12 @@ use crate::mirror::{Mirror, View};
 use barrier::Trigger;
 pub(crate) use groups::rewind;
 
-/// The minimum time between two rounds. With many groups and partitions, the interval per item gives a longer one.
+/// The minimum time between two copies of all offsets. Each group and partition requires `INTERVAL_PER_ITEM` of it.
 const INTERVAL: Duration = Duration::from_secs(2);
 const INTERVAL_PER_ITEM: Duration = Duration::from_micros(500);
-/// The pause before a failed attempt is repeated while somebody waits.
+/// The pause between retries while a client or a cut-over is waiting.
 const RETRY_PAUSE: Duration = Duration::from_millis(25);
-/// How long the last copy of a cut-over is tried.
+/// How long a cut-over retries its final copy of offsets and transactional ids.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(3);
 /// A source that has not answered for this long counts as gone, so that clients do not wait for it.
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -47,12 +47,12 @@ const COORDINATOR_TIMEOUT: Duration = Duration::from_mins(1);
 /// The most groups, and the most transactional ids, that are looked up for clients at a time.
 const LOOKUPS_MAX: usize = 10_000;
 
-/// Whether the groups' offsets in a topic of this state are still copied from the source.
+/// Whether the groups' offsets in a topic in this state are still copied from the source.
 fn is_followed(state: MirrorState) -> bool {
     state != MirrorState::Stopped
 }
 
-/// Whether a topic of this state awaits a cut-over.
+/// Whether a topic in this state awaits a cut-over.
 fn is_moving(state: MirrorState) -> bool {
     state.forwards() || state.holds()
 }
@@ -87,7 +87,7 @@ pub(crate) async fn run(mirror: Arc<Mirror>) {
     .await;
 }
 
-/// Takes the last step of the recoveries that a `stop` has cut short. Their logs may have been truncated.
+/// Rewinds group offsets in topics that were stopped during a recovery, since their logs may have been truncated.
 async fn end_stopped_recoveries(mirror: &Mirror) {
     let mut recovering = Vec::new();
     loop {
@@ -185,7 +185,7 @@ impl Mirror {
     }
 
     /// Retries a request to a source's coordinator on behalf of a waiting client. Returns `None` if the source is gone,
-    /// refuses for good, or does not answer within [`COORDINATOR_TIMEOUT`].
+    /// returns a non-retriable error, or does not answer within [`COORDINATOR_TIMEOUT`].
     async fn ask_for_client<T, F>(&self, attempt: impl Fn() -> F) -> Option<T>
     where
         F: Future<Output = Result<T, ClientError>>,

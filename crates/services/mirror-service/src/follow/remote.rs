@@ -34,9 +34,9 @@ use futures_util::future::{join_all, try_join_all};
 use crate::source::{Source, by_name};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// The most groups or transactional ids in one request, and the most requests on their way to one broker.
+/// The maximum number of groups in one request, and of single-key requests in flight at a time.
 const KEYS_MAX: usize = 100;
-/// The first version of OffsetFetch with several groups, and the last one that names topics.
+/// The first version of OffsetFetch with several groups, and the last version that identifies topics by name.
 const BATCHED: (i16, i16) = (8, 9);
 /// The version of EndTxn that raises the producer's epoch (KIP-890).
 const RAISES_EPOCH: i16 = 5;
@@ -56,7 +56,7 @@ pub(crate) struct Position {
     pub(crate) offsets: SortedMap<TopicPartition, CopiedOffset>,
     /// The partitions for which there was no answer, such as those with an offset in an open transaction.
     pub(crate) unknown: SortedSet<TopicPartition>,
-    /// For a share group: how many offsets are not finished, if the source says.
+    /// A share group's lag in each partition for which the source reports it.
     pub(crate) lags: SortedMap<TopicPartition, i64>,
 }
 
@@ -99,7 +99,7 @@ fn storable(metadata: Option<Name>) -> Name {
     metadata.filter(|text| i16::try_from(text.len()).is_ok()).unwrap_or_default()
 }
 
-/// Checks a group's error code. A group that does not exist is no error: it has no offsets.
+/// Checks a group's error code. A missing group is not an error: it is treated as having no offsets.
 fn check_group(code: ErrorCode) -> Result<(), Error> {
     if code == ErrorCode::GroupIdNotFound { Ok(()) } else { Error::check(code, None) }
 }
@@ -126,7 +126,7 @@ pub(super) async fn coordinator(source: &Source, kind: KeyType, key: &Name) -> R
     Ok(channel(source, &response.host, port))
 }
 
-/// Whether a request went to another broker than the coordinator. Some servers list every key on every broker.
+/// Whether a request went to a broker that is not the coordinator. Some servers list every key on every broker.
 pub(super) fn is_misdirected<T>(answer: &Result<T, Error>) -> bool {
     answer.as_ref().is_err_and(|error| error.code() == ErrorCode::NotCoordinator)
 }
@@ -154,13 +154,13 @@ pub(crate) async fn list_groups(broker: &Arc<Channel>) -> Result<Vec<ListedGroup
     Error::check(response.error_code, None).map(|()| response.groups)
 }
 
-/// Looks up the source's brokers, and lists the groups of all.
+/// Refreshes the source's broker list, and lists the groups of every broker.
 pub(super) async fn all_groups(source: &Source) -> Result<Vec<ListedGroup>, Error> {
     source.metadata(Some(&[])).await?;
     Ok(try_join_all(brokers(source).iter().map(list_groups)).await?.concat())
 }
 
-/// Lists the resources of a kind that can have settings; of groups, those that have some (KIP-1142).
+/// Lists the source's config resources of one kind (KIP-1142). A group is listed only if it has settings.
 pub(crate) async fn configured(source: &Source, kind: ResourceKind) -> Result<SortedSet<Name>, Error> {
     let broker = source.brokers().any().await?;
     let resource_types = match kind {
@@ -236,8 +236,8 @@ pub(crate) async fn offsets(
 
 /// Reads the start offsets of each of a broker's share groups.
 ///
-/// Kafka's start offset can stay behind the last acknowledgements, which only its lag shows. So a partition without lag
-/// starts at its end, if that was read before the lag.
+/// The start offset that Kafka reports can trail the last acknowledgements. So if a partition's lag is 0, its end
+/// offset is used instead. The lag is read again after the end offset, so that no new record is skipped.
 pub(crate) async fn share_offsets(
     source: &Source,
     broker: &Arc<Channel>,

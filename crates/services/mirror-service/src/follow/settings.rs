@@ -19,7 +19,7 @@ use crate::survey::describe_resources;
 
 const AREA: &str = "group-settings";
 const INTERVAL: Duration = Duration::from_secs(5);
-/// The most groups in one change.
+/// The maximum number of groups in one request to the controller.
 const CHANGED_MAX: usize = 100;
 /// These settings decide when a share group gives up on a record, so they are copied even if the group only inherits
 /// them from the source's brokers.
@@ -32,7 +32,7 @@ type Settings = SortedMap<String, String>;
 pub(crate) struct Candidates {
     pub(crate) all: SortedSet<Name>,
     pub(crate) shares: SortedSet<Name>,
-    /// Why groups that have nothing but settings cannot be listed.
+    /// The error from ListConfigResources. If set, `all` misses the groups that exist only as settings.
     pub(crate) unlisted: Option<ClientError>,
 }
 
@@ -55,7 +55,7 @@ impl Candidates {
         Ok(Candidates { all, shares, unlisted })
     }
 
-    /// Returns what each group must have set here, to behave as it does at the source.
+    /// Returns the settings that each group needs on this cluster to behave as it does at the source.
     pub(crate) async fn read(
         &self,
         mirror: &Mirror,

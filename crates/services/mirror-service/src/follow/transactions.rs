@@ -1,7 +1,7 @@
-//! Brings the source's transactional ids here, so that their running producers go on after a cut-over.
+//! Imports the source's transactional ids, so that their running producers can continue here after a cut-over.
 //!
-//! An import can be out of date for as long as its producer may still be at the source. So such a producer is held
-//! until the cut-over, and its id is looked up at the source once more with its first request after that.
+//! An imported state can become stale while its producer can still use the source. So the producer is held until the
+//! cut-over, and its first request afterwards triggers one more lookup of its id at the source.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,7 +34,7 @@ const EARLIEST_TIME: Millis = Millis(i64::MIN);
 enum Known {
     Nothing,
     Imported,
-    /// A producer that is in use here, and is not the one that asks.
+    /// A producer that is in use here, and differs from the request's sender.
     Another,
 }
 
@@ -79,7 +79,7 @@ impl Mirrors {
     /// Checks a request of a transactional producer before its coordinator gets it.
     ///
     /// # Errors
-    /// `COORDINATOR_LOAD_IN_PROGRESS` while the producer may be a source's, and its state there is not known to be final.
+    /// `COORDINATOR_LOAD_IN_PROGRESS` while the producer may come from a source where its state can still change.
     pub async fn admit_producer(
         &self,
         id: &Name,
@@ -111,7 +111,7 @@ impl Mirrors {
         Ok(true)
     }
 
-    /// Whether a producer may be a source's, and its state there is not known to be final.
+    /// Whether a producer may come from a source where its state can still change.
     fn is_held(
         &self,
         id: &Name,
@@ -142,7 +142,7 @@ impl Mirrors {
         let exists = |state: MirrorState| mirrors.iter().any(|mirror| mirror.view().has(|its| its == state));
         let is_admitted = |mirror: &Arc<Mirror>| {
             let view = mirror.view();
-            // An import names neither its mirror nor its topics. Topics that stay read-only must not hold a producer
+            // An import records neither its mirror nor its topics. Topics that stay read-only must not hold a producer
             // whose own topics have moved with another mirror, or were stopped.
             let is_released = known == Known::Imported
                 && view.has(MirrorState::is_read_only)
@@ -206,9 +206,9 @@ impl Mirror {
         self.interrupt_if_ambiguous(id, producer).await
     }
 
-    /// Makes an imported producer take a new producer id, if another transactional id has the same one here. A marker
-    /// names only the producer id, so each would end the other's transactions. Each id is stored before it checks for
-    /// the other, so at least one of them finds the conflict.
+    /// Forces a new producer id on an imported producer if another transactional id uses the same producer id here.
+    /// Markers carry no transactional id, so the two producers would end each other's transactions. Each import is
+    /// stored before this check runs, so at least one of two concurrent imports finds the conflict.
     async fn interrupt_if_ambiguous(&self, id: &Name, producer: Producer) -> Result<(), ErrorCode> {
         let known = self.transaction(id)?.filter(|known| known.is_imported() && known.producer == producer);
         let Some(known) = known else { return Ok(()) };
@@ -251,8 +251,8 @@ fn interruption(id: &Name, producer: Producer, known: &Transaction) -> Import {
     }
 }
 
-/// Imports the ids once when topics begin to move, and at a failback. The coordinator may then have a former state of a
-/// producer that has gone on at the source, and would take that producer for its own.
+/// Imports the ids once when topics start forwarding, and at a failback. At a failback, the coordinator may hold stale
+/// state for a producer that has since run at the source, and would otherwise treat that producer as local.
 pub(super) async fn run(mirror: &Mirror) {
     let recovers = |state| state == MirrorState::Recovering;
     let is_waiting = |state: MirrorState| state.is_read_only() && !is_moving(state);

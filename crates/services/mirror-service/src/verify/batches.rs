@@ -1,8 +1,8 @@
 //! Compares what a reader of committed records gets from a partition here and at the source, one fetch at a time.
 //!
-//! Batches that are not equal byte for byte are compared by their records: each cluster compacts by itself, and a
-//! mirror upgrades old formats. Whether a record that one side lacks was its key's last shows only later in the log, so
-//! the caller keeps track of those keys.
+//! Batches that are not equal byte for byte are compared by their records: each cluster compacts independently, and a
+//! mirror upgrades old formats. A record that is missing on one side is harmless if its key appears again later in the
+//! log, so such keys are returned for the caller to track.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
@@ -122,7 +122,7 @@ fn compare_fetched(
             (Some(there), None) if options.is_compacted && (there.key.is_some() || !there.is_visible) => {
                 (Side::Source, there)
             }
-            // A record that only this cluster has is put down to compaction at the source, whatever the policy here:
+            // A record that only this cluster has is attributed to compaction at the source, whatever the policy here:
             // the source's may be unreadable or different.
             (None, Some(here)) => (Side::Here, here),
             (there, here) => {

@@ -83,8 +83,8 @@ impl Verifier<'_> {
         Ok(())
     }
 
-    /// Reports the ACLs that only this cluster has: denials, copies of rights that the source has revoked, and as notes
-    /// all others that apply to `topics`.
+    /// Reports the ACLs that only this cluster has. A DENY, or a copied ACL that the source has since deleted, affects
+    /// a cut-over. Any other ACL that applies to `topics` is reported as a note.
     fn own_acls(&mut self, source: &SortedSet<&Acl>, topics: &[Name]) {
         let state = &self.view.image.state;
         let copied = state.copied_acls(&self.mirror.name);

@@ -1,5 +1,5 @@
-//! Reads the source's groups, and compares their settings. The command compares their offsets, since it reads those of
-//! this cluster with its user's rights.
+//! Reads the source's groups, and compares their settings. Their offsets are compared by the `chronik mirror verify`
+//! command itself, which reads this cluster's offsets with the rights of its user.
 
 use chronik_broker_core::coordinators::topics::CoordinatorTopic;
 use chronik_calls::DescribeMirrors;
@@ -70,8 +70,8 @@ impl Verifier<'_> {
         Ok(())
     }
 
-    /// Treats the start offsets of a share group that has moved here as zero, where they are at the start of the
-    /// source's log. Retention advances those, so they do not show that the queue is still used there.
+    /// Zeroes each start offset of a moved share group that is at or below the source's log start. Retention alone
+    /// advances such an offset, so it does not show that the group is still in use at the source.
     async fn discount_expired_starts(&mut self) -> Result<(), Error> {
         let mirror = self.mirror;
         if !self.found.groups.iter().any(|group| group.is_share) {

@@ -1,4 +1,4 @@
-//! Compares both ends of each log. Offsets that hold only markers, or that compaction has emptied, are no difference.
+//! Compares each log's start and end offset with the source's, ignoring ranges that hold only markers or no records.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -216,7 +216,7 @@ impl Verifier<'_> {
         });
     }
 
-    /// Returns false only if the source has shown that it has no record of a client in `range`.
+    /// Returns false only if fetches from the source show that `range` holds no data records.
     async fn may_have_records(&self, at: &TopicPartition, mut range: Range<Offset>) -> bool {
         for _ in 0..PROBES_MAX {
             if range.is_empty() {

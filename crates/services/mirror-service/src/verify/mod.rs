@@ -1,6 +1,7 @@
 //! A broker's part of `chronik mirror verify`: it compares one kind of state at a time, and changes nothing.
 //!
-//! It asks what a user of the source would get here. What the source does not reveal is reported as not checked.
+//! It checks that a client of the source would find the same state here. State that the source does not reveal is
+//! reported as not checked.
 
 pub(crate) mod batches;
 mod cluster;
@@ -62,7 +63,7 @@ pub(crate) async fn compare(
 }
 
 impl Verifier<'_> {
-    /// Returns the mirror's topics that the call names.
+    /// Returns the mirror's topics that are listed in `self.topics`, or all of them for the whole cluster.
     fn own_topics(&self) -> Vec<Name> {
         let Some(named) = &self.topics else { return self.view.topics.keys().cloned().collect() };
         named.iter().filter_map(|name| Some(self.view.topics.get_key_value(&**name)?.0.clone())).collect()

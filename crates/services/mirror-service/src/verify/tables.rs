@@ -1,5 +1,5 @@
-//! Compares tables. A mirror copies none: the table here is built from the records that were copied, so it lacks the
-//! rows whose records had expired, and has those that were erased at the source.
+//! Compares the topics' Iceberg tables. A mirror does not copy tables: the local table is built from the copied
+//! records. So it misses rows whose records had already expired, and keeps rows that were erased at the source.
 
 use chronik_calls::mirror::{Impact, Verdict};
 use chronik_calls::table::{Status, TableState};
@@ -45,7 +45,7 @@ impl Verifier<'_> {
         Ok(())
     }
 
-    /// Returns the source's tables by their ids. Only Chronik has any.
+    /// Returns the source's tables by their ids. Empty unless the source is Chronik.
     async fn source_tables(&self) -> Result<SortedMap<String, Status>, Error> {
         let source = &self.mirror.source;
         let catalog = source.metadata(Some(&[TABLES_TOPIC.into()])).await?.topics;

@@ -33,7 +33,7 @@ const STORAGE: [&str; 11] = [
     "segment.",
 ];
 
-/// Whether two texts mean the same value of a key.
+/// Whether two strings parse to the same value of the setting `key`.
 pub(super) fn is_same(scope: Scope, key: &str, there: &str, here: &str) -> bool {
     let parse = |text: &str| find(scope, key)?.parse(text).ok();
     there == here || parse(there).is_some_and(|there| Some(there) == parse(here))
@@ -102,7 +102,7 @@ impl Verifier<'_> {
         Ok(())
     }
 
-    /// Whether the login may not describe some name that matches one of the patterns.
+    /// Probes one made-up topic name per pattern, and returns whether the source denies Describe on any of them.
     async fn is_any_denied(&self, patterns: &[String]) -> Result<bool, Error> {
         let probe = |pattern: &String| MetadataRequestTopic {
             name: Some(pattern.replace('*', PROBE).replace('?', "x").into()),
@@ -155,7 +155,7 @@ impl Verifier<'_> {
         Ok(())
     }
 
-    /// Compares the effective values of the keys that follow, and of all others that the source's topic sets.
+    /// Compares the effective values of the settings that a mirror copies, and of all overrides on the source's topic.
     fn compare_settings(&mut self, topic: &Name, entries: &[DescribeConfigsResourceResult]) {
         let image = &self.view.image;
         let own = image.state.config(&ConfigResource::topic(topic.clone())).into_iter().flatten();

@@ -25,7 +25,7 @@ pub enum Right {
     AlterConfigs,
 }
 
-/// The ACLs of the caller. Without a topic, a question is about the cluster.
+/// The ACLs of the caller. If `topic` is `None`, the right is checked on the cluster.
 pub trait Access {
     /// Returns whether the caller has the right, without logging a denial. Used to filter listings.
     fn may(&self, right: Right, topic: Option<&str>) -> bool;
@@ -95,7 +95,7 @@ impl Call<'_> {
         self.require_on(right, topic, &describe(scope))
     }
 
-    /// Requires a right on a topic or the cluster, for the thing that `what` names.
+    /// Requires a right on a topic or the cluster. `what` describes the request's target in the error message.
     pub(super) fn require_on(&self, right: Right, topic: Option<&str>, what: &str) -> Result<(), Error> {
         if self.caller.access.authorize(right, topic) {
             if right != Right::Describe {

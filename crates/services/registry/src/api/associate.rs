@@ -1,4 +1,4 @@
-//! Creates, changes and deletes associations.
+//! Creates, changes and deletes associations, which link the key or the value of a resource (a topic) to a subject.
 //!
 //! The changes to one resource succeed or fail together. A response lists only the associations that changed.
 
@@ -63,7 +63,7 @@ pub(super) fn delete(call: &mut Call<'_>) -> Result<Response, Error> {
     Ok(Response::no_content())
 }
 
-/// Applies the entries of one resource. Without `operation`, each entry names its own.
+/// Applies the entries of one resource. If `operation` is `None`, each entry's `opType` is used.
 fn change(call: &mut Call<'_>, fields: Fields<'_>, operation: Option<&'static str>) -> Result<Object, Error> {
     let required =
         |name| fields.text(name)?.filter(|text| !text.is_empty()).ok_or_else(|| invalid(name, "is missing"));
@@ -249,7 +249,7 @@ fn put(
     Ok(Some(associations::entry(&new, schema)))
 }
 
-/// Deletes an association. With `cascades`, a STRONG one takes its subject with it, permanently.
+/// Deletes an association. If it is STRONG and `cascades` is set, also deletes its subject permanently.
 fn remove(call: &mut Call<'_>, association: &Association, cascades: bool) -> Result<(), Error> {
     let subject = &association.key.subject;
     call.require_on(Right::AlterConfigs, Some(&association.key.resource_name), "An association")?;

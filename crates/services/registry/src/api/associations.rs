@@ -1,4 +1,4 @@
-//! Reads of associations.
+//! The endpoints that read associations, which link the key or the value of a topic to a subject.
 //!
 //! Serializers ask for the associations of their topic before anything else, and fail on any status but 200
 //! and 404. So a caller without rights gets an empty list, never a refusal.
@@ -71,7 +71,7 @@ pub(super) fn of_subject(call: &mut Call<'_>) -> Result<Response, Error> {
     list(call, call.state.associations().filter(|found| found.key.subject == subject))
 }
 
-/// Describes an association as the responses about one resource do.
+/// Builds an association's entry for a response about a single resource.
 pub(super) fn entry(association: &Association, schema: Option<Object>) -> Object {
     Object::default()
         .with("subject", &*association.key.subject)
@@ -81,7 +81,7 @@ pub(super) fn entry(association: &Association, schema: Option<Object>) -> Object
         .with("schema", schema)
 }
 
-/// Begins the response about the resource that a request names.
+/// Starts a response object with the request's resource name, namespace, id and type.
 pub(super) fn resource(fields: Fields<'_>) -> Result<Object, Error> {
     let mut object = Object::default();
     for name in ["resourceName", "resourceNamespace", "resourceId"] {

@@ -1,4 +1,4 @@
-//! One request while it is decided: its parameters, and the state with the records written so far.
+//! The context of one request's evaluation: its parameters, and the state including the records it has written so far.
 
 use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
@@ -45,7 +45,7 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// Adds a record to the decision. The rest of the call sees its effect.
+    /// Adds a record to the call's output, and applies it to the call's copy of the state.
     pub(super) fn write(&mut self, record: Record) -> Result<(), Error> {
         self.check_time()?;
         self.state.to_mut().apply_own(&record, self.caller.now_ms)?;
@@ -74,7 +74,7 @@ impl<'a> Call<'a> {
         self.state.tombstones(key).into_iter().try_for_each(|record| self.write(record))
     }
 
-    /// Runs `step`, and takes its records back if it fails or `keeps` is false.
+    /// Runs `step`, and rolls its records back if it fails or `keeps` is false.
     pub(super) fn attempt<T>(
         &mut self,
         keeps: bool,
@@ -100,7 +100,7 @@ impl<'a> Call<'a> {
         ))
     }
 
-    /// Parses a stored version, if there is time.
+    /// Parses a stored version. Fails if the request's time is up.
     pub(super) fn parse(&self, version: &Version) -> Result<Schema, Error> {
         self.check_time()?;
         self.state.parse(version)
@@ -205,7 +205,7 @@ impl<'a> Call<'a> {
     }
 }
 
-/// Parses a number in the path or the query. Like Confluent, it answers a malformed one as an unknown path.
+/// Parses a number in the path or the query. As in Confluent's registry, a malformed number is an unknown path.
 fn number(what: &str, text: &str) -> Result<i32, Error> {
     text.parse().map_err(|_| Code::NoSuchPath.with(format!("{what} must be a number, not '{text}'.")))
 }

@@ -1,9 +1,9 @@
 //! Compares a new schema with the versions of its subject.
 //!
-//! The verdict is Confluent's: versions are tried from the newest back, and the first that fails is reported. Each
+//! As in Confluent's registry, versions are tried from the newest back, and the first that fails is reported. Each
 //! message has Confluent's `errorType`, which tools search for, but says in plain words who would break, where, and
-//! what to do. Hazards are compatible changes that alter values. Other registries let them pass, and here they are
-//! warnings, unless the config has `chronikStrict`.
+//! what to do. A *hazard* is a compatible change that alters the values a reader gets. Other registries ignore hazards.
+//! This one reports them as warnings, or as errors if the config sets `chronikStrict`.
 
 use std::fmt::Write;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::model::fields::{Fields, Object};
 use crate::model::{Config, Content, Level, Metadata, VersionNumber, name};
 use crate::state::Version;
 
-/// The most warnings that are kept of the comparisons with all versions.
+/// The maximum number of warnings, over all compared versions.
 const WARNINGS_MAX: usize = 100;
 
 #[derive(Default)]
@@ -189,7 +189,7 @@ fn test(call: &Call<'_>, subject: &str, versions: &[&Arc<Version>]) -> Result<Re
         }
         Err(error) => return Err(error),
     };
-    // A client may take any message for a refusal, so warnings have a member of their own.
+    // A client may treat any entry in `messages` as a refusal, so warnings go into a separate member.
     let warnings = if call.flag("warnings") { verdict.warnings } else { Vec::new() };
     let body = Object::default()
         .with("is_compatible", verdict.messages.is_empty())

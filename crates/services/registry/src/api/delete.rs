@@ -21,7 +21,7 @@ pub(super) fn subject(call: &mut Call<'_>) -> Result<Response, Error> {
     Ok(Response::ok(Json::array(numbers.iter().map(|number| number.0))))
 }
 
-/// Deletes a subject, and returns the versions that this concerns.
+/// Deletes a subject, and returns the numbers of the deleted versions.
 pub(super) fn delete_subject(
     call: &mut Call<'_>,
     subject: &str,

@@ -1,8 +1,8 @@
 //! The form in which a write is sent to the leader of another registry.
 //!
-//! That registry acts with the operator's rights, so it must get the request that was authorized here, and nothing that
-//! it could read in another way. The path is therefore built from the route and the decoded names, the query has only
-//! the parameters that the decision has seen, and the body is printed from its parsed form.
+//! That registry acts with the operator's rights, so it must not be able to interpret the request differently from how
+//! it was authorized here. The path is therefore rebuilt from the route and the decoded names, the query has only the
+//! parameters that our handler reads, and the body is printed from its parsed form.
 
 use chronik_schema::Json;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -74,8 +74,7 @@ impl Request {
         };
         let mut query = form_urlencoded::Serializer::new(String::new());
         for name in known {
-            // Forward all values of list parameters, but only the first of the others, which is all that the decision
-            // has read.
+            // Forward all values of a list parameter. Of any other parameter, our handler reads only the first value.
             let is_list = matches!(*name, "findTags" | "resourceType" | "associationType" | "lifecycle");
             let given = self.query.iter().filter(|(given, _)| given == name);
             query.extend_pairs(given.take(if is_list { usize::MAX } else { 1 }));

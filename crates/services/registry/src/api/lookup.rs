@@ -65,13 +65,13 @@ impl Call<'_> {
         if normalizes {
             content.references.sort_unstable();
             content.references.dedup();
-            // Normalizing can lose parts of a schema, and what counts is the text that is stored.
+            // Parse the normalized text again: it is what will be stored, and normalizing can lose parts of a schema.
             schema = self.state.parse_content(context, &content, Checks::Stored).unwrap_or(schema);
         }
         Ok(Candidate { content, schema })
     }
 
-    /// Shows a version that was found or registered.
+    /// Builds the response object for a version that was found or registered.
     pub(super) fn view_found(&self, found: &Found, with_subject: bool) -> Result<Object, Error> {
         self.view(&found.version, Shape { subject: with_subject, status: !found.is_identical, ..Shape::FULL })
     }

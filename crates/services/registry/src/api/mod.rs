@@ -1,7 +1,7 @@
-//! The REST API: a request and a state give a response, and the records that must be committed before it.
+//! The REST API. It evaluates a request against a state, and returns a response and the records to commit first.
 //!
-//! Every node can run [`handle`]. A response without records is final if the state is up to date. One with
-//! records counts only on the leader of `_schemas-0`, and only if they are appended right after that state.
+//! Every node can run [`handle`]. A response without records is final if the state is up to date. A response with
+//! records is valid only on the leader of `_schemas-0`, and only if the log has not grown since that state.
 
 mod access;
 mod associate;
@@ -40,7 +40,7 @@ pub use route::{CONTENT_TYPE, negotiate, routes};
 
 /// The largest accepted body. A record holds a schema of up to 1 MiB, which escaping can make longer.
 pub const BODY_BYTES_MAX: usize = 4 << 20;
-/// The most that one decision may write: what a topic with Kafka's default `max.message.bytes` takes.
+/// The maximum size of one record, chosen to fit into a topic with Kafka's default `max.message.bytes`.
 pub(crate) const RECORD_BYTES_MAX: usize = (1 << 20) - 256;
 /// The largest response. Escaping makes it longer than the schemas in it.
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
@@ -57,7 +57,7 @@ pub struct Settings {
     pub has_mutable_modes: bool,
     /// The most that the subjects of one topic may take in memory.
     pub topic_bytes_max: usize,
-    /// The ids that new schemas may get; `None` is all.
+    /// The range from which new schemas get their ids. `None` means no restriction.
     pub id_range: Option<IdRange>,
 }
 
@@ -135,7 +135,7 @@ pub struct Outcome {
     /// Whether a part of a batch was refused, perhaps before its rights were checked. Another registry might accept
     /// that part, so the request must not be forwarded.
     pub is_partial: bool,
-    /// What the audit log gets, if the request changes something or was allowed to and has failed.
+    /// The entry for the audit log, if the request changes something, or failed after its change was authorized.
     pub audited: Option<Audited>,
 }
 
@@ -145,9 +145,9 @@ impl From<Response> for Outcome {
     }
 }
 
-/// Decides a read that turns out to take only a few lookups, and to have a small answer. Otherwise gives up early.
+/// Evaluates a read that needs only a few lookups and has a small response. Returns `None` for any other request.
 ///
-/// The result is that of [`handle`], but the caller need not leave the thread that serves other connections.
+/// The result is the same as from [`handle`], but this function is cheap enough to run on a network thread.
 pub fn handle_if_quick(state: &RegistryState, request: &Request, caller: Caller<'_>) -> Option<Outcome> {
     const STEPS_MAX: usize = 200;
     const SHOWN_BYTES_MAX: usize = 64 << 10;
@@ -164,7 +164,7 @@ pub fn handle_if_quick(state: &RegistryState, request: &Request, caller: Caller<
     (!is_over() && call.shown.get() <= SHOWN_BYTES_MAX).then(|| response.into())
 }
 
-/// Decides a request.
+/// Evaluates a request against `state`, which is left unchanged.
 pub fn handle(state: &RegistryState, request: &Request, caller: Caller<'_>) -> Outcome {
     let mut call = Call::new(state, request, caller);
     let response = (request.handler())(&mut call);

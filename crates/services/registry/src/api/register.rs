@@ -26,7 +26,7 @@ pub(super) struct Submission {
     pub(super) content: Content,
     /// The requested id, which is allowed only in IMPORT mode.
     pub(super) id: Option<SchemaId>,
-    /// The number that the version must get, or [`VersionNumber::LATEST`] for "be the latest".
+    /// The number that the version must get. With [`VersionNumber::LATEST`], it must become the latest version.
     pub(super) version: Option<VersionNumber>,
     pub(super) normalizes: bool,
 }
@@ -152,8 +152,8 @@ pub(super) fn submit(call: &mut Call<'_>, subject: &str, submission: Submission)
         content =
             Content { metadata: content.metadata, rule_set: content.rule_set, ..(*latest.content).clone() };
     }
-    // A schema that fails the checks for new schemas may already be in the subject, so keep the flaw and look it up
-    // first.
+    // A schema that fails the checks for new schemas may already be in the subject. So keep the error in `flaw`, and
+    // return it only if the lookup finds no such version.
     let is_lenient = mode == Mode::Import || config.validate_new_schemas == Some(false);
     let strictly = (!is_lenient).then(|| call.candidate(subject, content.clone(), normalizes, Checks::New));
     let (mut candidate, flaw) = match strictly.transpose() {

@@ -74,8 +74,8 @@ pub fn routes() -> impl Iterator<Item = (&'static str, &'static str, &'static st
 pub const CONTENT_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 const MEDIA_TYPES: [&str; 3] = [CONTENT_TYPE, "application/vnd.schemaregistry+json", "application/json"];
 
-/// Checks the media type of a request's body, and chooses that of the response among those that the client
-/// accepts. The types have no parameters.
+/// Checks the request's `Content-Type` (`sent`), and chooses the response's media type from `accepted`. The caller must
+/// have stripped parameters such as `charset` from both.
 ///
 /// # Errors
 /// [`Code::UnsupportedMediaType`] or [`Code::NotAcceptable`].

@@ -19,7 +19,7 @@ const LISTED_MAX: usize = 1000;
 
 /// Returns the versions that have the id in the path, and the subject that the request prefers.
 ///
-/// The `subject` parameter picks the context. A plain one is also sought in the other contexts.
+/// The `subject` parameter picks the context. A subject without a context is looked up in all contexts.
 fn with_id<'a>(call: &'a Call<'_>) -> Result<(&'a [Arc<Version>], String), Error> {
     let id = call.id()?;
     let state = &*call.state;
@@ -40,7 +40,7 @@ fn with_id<'a>(call: &'a Call<'_>) -> Result<(&'a [Arc<Version>], String), Error
     }
 }
 
-/// Picks the version that a response names: the newest that the caller may read, preferably a live one.
+/// Picks the first of `versions` that the caller may read, preferring a live version to a soft-deleted one.
 fn pick<'a>(call: &Call<'_>, versions: impl Iterator<Item = &'a Arc<Version>>) -> Option<&'a Arc<Version>> {
     let mut deleted = None;
     for version in versions.filter(|version| call.may_read(version)) {

@@ -150,7 +150,7 @@ pub(super) fn cluster_id(call: &mut Call<'_>) -> Result<Response, Error> {
     Ok(Response::ok(Object::default().with("scope", scope)))
 }
 
-/// Names the release of Confluent's API that is served, since tools choose their requests by it.
+/// Reports the Confluent release whose API is served, since tools choose their requests by that version.
 pub(super) fn server_version(_: &mut Call<'_>) -> Result<Response, Error> {
     let build = concat!("chronik-", env!("CARGO_PKG_VERSION"));
     Ok(Response::ok(Object::default().with("version", "8.3.1").with("commitId", build)))

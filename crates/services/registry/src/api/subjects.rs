@@ -55,14 +55,14 @@ pub(super) fn versions(call: &mut Call<'_>) -> Result<Response, Error> {
     Ok(Response::ok(Json::array(call.page(numbers, usize::MAX)?)))
 }
 
-/// Returns the subjects in which to search: this one, and then, if it names no context, those of the same name in the
-/// other contexts.
+/// Returns the subjects to search, in order: `subject` itself and, if it has no context prefix, the subjects of the
+/// same name in the other contexts.
 pub(super) fn candidates<'a>(call: &'a Call<'_>, subject: &'a str) -> impl Iterator<Item = String> {
     let others = call.state.contexts().skip(1).take_while(|_| !name::is_qualified(subject));
     [subject.to_owned()].into_iter().chain(others.map(|context| name::join(context, subject)))
 }
 
-/// Returns the version that the path names.
+/// Returns the version specified in the request's path.
 pub(super) fn find<'a>(call: &'a Call<'_>, with_deleted: bool) -> Result<&'a Arc<Version>, Error> {
     let subject = call.subject();
     let number = call.version_number()?;

@@ -1,4 +1,4 @@
-//! Tags on the records and fields in a schema's text, as requests name them and responses show them.
+//! The JSON form, in requests and responses, of the tags on a schema's records and fields.
 
 use chronik_schema::{Entity, EntityKind, Json, Tagged};
 

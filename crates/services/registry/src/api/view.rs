@@ -1,4 +1,4 @@
-//! A version as responses show it. Which members they have depends on the operation, as in Confluent's.
+//! Renders a schema version for a response. As in Confluent's registry, the JSON members depend on the operation.
 
 use chronik_schema::Rendering;
 
@@ -41,8 +41,8 @@ impl Call<'_> {
         Ok(self.parse(version)?.render(rendering)?)
     }
 
-    /// Adds bytes to the size of the response, and fails beyond the limit. Call it for anything that a request can have
-    /// repeated, if possible before copying it.
+    /// Adds `bytes` to the size of the response, and fails beyond the limit. Call it for any data that one response can
+    /// contain many times, if possible before copying that data.
     fn count_shown(&self, bytes: usize) -> Result<(), Error> {
         self.shown.set(self.shown.get() + bytes);
         if self.shown.get() > self.shown_max { Err(answer_too_large()) } else { Ok(()) }

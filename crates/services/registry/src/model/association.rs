@@ -26,7 +26,7 @@ impl Lifecycle {
     }
 }
 
-/// What identifies an association in the topic. Listings have this order.
+/// The key of an association's record in `_schemas`. Listings are sorted by it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AssociationKey {
     /// The topic's name.

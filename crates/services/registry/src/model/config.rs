@@ -106,7 +106,7 @@ impl Mode {
 /// The config of one scope. The nearest scope that has a config applies as a whole, without merging with outer scopes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Config {
-    /// The subject that this one stands for.
+    /// The subject for which this subject is an alias.
     pub alias: Option<String>,
     pub normalize: Option<bool>,
     pub validate_fields: Option<bool>,
@@ -181,7 +181,7 @@ fn policy_name(policy: Policy) -> &'static str {
     }
 }
 
-/// Parses a policy. As in Confluent's API, an unknown one is no error, and removes the key.
+/// Parses a policy. As in Confluent's API, an unknown name is not an error, but unsets the policy.
 fn parse_policy(name: &str) -> Option<Policy> {
     [Policy::Strict, Policy::Lenient]
         .into_iter()

@@ -45,7 +45,7 @@ impl fmt::Display for Guid {
     }
 }
 
-/// Names a version of another subject, whose types a schema uses.
+/// A reference to a version of another subject, whose types a schema uses.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Reference {
     /// An Avro full name, an import path, or the URL in a `$ref`.

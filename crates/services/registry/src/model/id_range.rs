@@ -1,8 +1,8 @@
 //! The schema ids that a registry hands out if its cluster has records with another registry's ids.
 //!
-//! This registry may not know all of those ids: the other one may still be running, or was lost before its last schemas
-//! were copied. So the ids are divided into periods of a million, and in each period a cluster uses only one block,
-//! which a hash of its cluster id chooses.
+//! This registry may not know all of those ids: the other registry may still be running, or may have been lost before
+//! its last schemas were copied. To avoid collisions, the ids are divided into periods of a million. In each period, a
+//! cluster uses only one block of a thousand, chosen by a hash of its cluster id.
 
 use md5::{Digest, Md5};
 

@@ -53,7 +53,7 @@ impl Metadata {
         self
     }
 
-    /// Returns the metadata without its version property; `None` if that was all.
+    /// Returns the metadata without its version property, or `None` if that property was its only content.
     pub(crate) fn without_version(&self) -> Option<Metadata> {
         let mut rest = self.clone();
         let had_version = rest.properties.remove(Metadata::VERSION).is_some();

@@ -1,8 +1,8 @@
 //! The names of subjects and contexts.
 //!
 //! The subject `:.ctx:name` is in the context `.ctx`, and a plain name in the default context `.`. A name
-//! without its last part, such as `:.ctx:`, stands for the whole context, and the empty name for the default
-//! one. Subjects are stored in the form that [`canonical`] returns.
+//! without its last part, such as `:.ctx:`, denotes the whole context, and the empty name denotes the default
+//! context. Subjects are stored in the form that [`canonical`] returns.
 
 use crate::error::{Code, Error};
 
@@ -43,17 +43,17 @@ pub(crate) fn canonical(subject: &str) -> String {
     join(context, name)
 }
 
-/// Returns whether the subject names its context.
+/// Returns whether the subject has a context prefix.
 pub(crate) fn is_qualified(subject: &str) -> bool {
     subject.starts_with(":.")
 }
 
-/// Returns `subject`, placed in `context` unless it names one.
+/// Returns `subject`, placed in `context` unless it already has a context prefix.
 pub fn within(context: &str, subject: &str) -> String {
     if is_qualified(subject) { subject.to_owned() } else { join(context, subject) }
 }
 
-/// Returns the name of a context as a user may write it (`ctx`, `.ctx` or `:.ctx:`) in the form `.ctx`.
+/// Normalizes a context's name, written as `ctx`, `.ctx` or `:.ctx:`, to the form `.ctx`.
 pub(crate) fn context(written: &str) -> String {
     let bare = written.trim_matches(':');
     if bare.starts_with('.') { bare.to_owned() } else { format!(".{bare}") }

@@ -1,7 +1,7 @@
 //! The registry's state, and the queries on it. `fold.rs` is the only code that changes it.
 //!
-//! The maps are persistent, so a copy costs nothing: readers keep a snapshot without a lock, and a decision
-//! applies its records to a copy while it goes on.
+//! The maps are persistent data structures, so cloning is cheap. Readers keep a snapshot without a lock, and a write
+//! request applies its records to its own clone while it is evaluated.
 
 mod fold;
 mod restore;
@@ -197,8 +197,8 @@ impl RegistryState {
         self.kept_level
     }
 
-    /// Returns the path of a GET to which another registry on this topic answers with the default level from its
-    /// configuration file. `None` if a global config hides that level.
+    /// Returns the path at which to GET another registry's default level, the one from its configuration file. Returns
+    /// `None` if a global config hides that level.
     pub fn default_level_target(&self) -> Option<&'static str> {
         let has_level = |scope| self.own_config(scope).is_some_and(|config| config.level.is_some());
         if has_level(GLOBAL) {
@@ -223,7 +223,7 @@ impl RegistryState {
         self.modes.keys().map(String::as_str)
     }
 
-    /// Returns the subject that `subject` stands for: its alias if it has one, and otherwise itself.
+    /// Returns the target of `subject` if it is an alias, and otherwise `subject` itself.
     pub fn unaliased(&self, subject: String) -> String {
         match self.own_config(&subject).and_then(|config| config.alias.as_deref()) {
             Some(alias) if !alias.is_empty() => {
@@ -233,7 +233,7 @@ impl RegistryState {
         }
     }
 
-    /// Returns each alias with the subject that it stands for.
+    /// Returns each alias with its target subject.
     pub(crate) fn aliases(&self) -> impl Iterator<Item = (&str, String)> {
         let aliases = self.configs.iter().filter(|(_, config)| config.alias.is_some());
         aliases.map(|(alias, _)| (&**alias, self.unaliased(alias.clone())))

@@ -1,7 +1,7 @@
-//! Brings the records of a lost registry's topic into another registry's, with their ids.
+//! Restores the records of a lost registry's topic into another registry, keeping their schema ids.
 //!
-//! Of two records with the same key, the younger one wins. So a restore can be repeated, follows the original's
-//! changes, and undoes none that were made since.
+//! If both registries have a record with the same key, the newer record wins. So a restore can be repeated: it picks up
+//! the lost registry's later changes, and does not undo newer changes in the restored registry.
 
 use chronik_types::SortedMap;
 
@@ -90,7 +90,7 @@ impl History {
                 owner.number, owner.subject
             ));
         }
-        // The original may have deleted a version for good, and given its number to another schema.
+        // The lost registry may have deleted a version permanently, and given its number to another schema.
         let was_replaced = |own: &Version| {
             own.timestamp_ms < version.timestamp_ms
                 && own.id <= lost.highest_id(context)

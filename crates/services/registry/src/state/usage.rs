@@ -1,7 +1,7 @@
-//! The memory that the subjects of each topic take, so that whoever may write one topic cannot fill every broker.
+//! Tracks the memory used by each topic's subjects, so that one topic's writer cannot exhaust every broker's memory.
 //!
-//! Subjects are grouped as their ACLs are ([`name::topic_of`]), across contexts. The figures are estimates, and a
-//! function of what is stored, so removing a thing takes back exactly what adding it has counted.
+//! Subjects are grouped by topic as for ACLs ([`name::topic_of`]), across contexts. The figures are estimates. They
+//! depend only on the stored data, so removing an entry subtracts exactly what adding it has added.
 
 use chronik_schema::Json;
 use imbl::OrdMap;
@@ -16,7 +16,7 @@ const ENTRY_BYTES: usize = 512;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Usage(OrdMap<String, usize>);
 
-/// What one entry counts for.
+/// The estimated size of one entry, and the topic that it is charged to.
 #[derive(Clone, Copy)]
 pub(super) struct Entry<'a> {
     topic: &'a str,

@@ -174,7 +174,7 @@ impl Store {
         let fetched = log.read(self.ingested, READ_BYTES, is_committed).await?;
         let Some(decoded) = self.decode(log, fetched, until, bytes_max).await? else { return Ok(false) };
         for (Appended { offset, .. }, change) in decoded.changes {
-            // Each change reads before it alters anything, so the next call can go on after an error.
+            // Each change does its reads before it alters the store, so after an error the next call can resume here.
             self.ingested = self.ingested.max(offset);
             match change {
                 Change::Add(range) => {
@@ -282,8 +282,7 @@ impl Store {
         let Some(original) = found.as_deref().and_then(Entry::first) else { return Ok(()) };
         let (content, headers) = original.content();
         // The copy must sort before the original. A new leader that replays this request makes no copy if the original
-        // is below a delivery watermark (`Step`). That is correct only if the copy has been delivered
-        // too.
+        // is below a delivery watermark (`Step`). That is correct only if the copy has been delivered too.
         let due_ms = now.0.min(position.due_ms.saturating_sub(1));
         let content = Content { refusal: None, ..content };
         let mut copy = Vec::new();

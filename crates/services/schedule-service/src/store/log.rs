@@ -12,7 +12,7 @@ use chronik_records::batch::{
 };
 use chronik_types::{ErrorCode, Millis, Offset, ProducerEpoch, ProducerId};
 
-/// A page has at least one record, of any size that a batch can have.
+/// The limit on a page's decompressed size. It is this high because a page must hold a record of any valid size.
 const PAGE_BYTES_MAX: usize = i32::MAX as usize;
 /// The largest page that is decompressed on the calling thread.
 const INLINE_BYTES_MAX: usize = 128 << 10;
@@ -45,16 +45,16 @@ pub(crate) trait Log: Sync {
     ) -> impl Future<Output = T> + Send;
 }
 
-/// Why the store cannot go on.
+/// Why an operation of the store has failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum Fault {
     /// A read has failed. The store is unchanged, and the operation may be repeated.
     #[error("the schedule cannot be read at offset {offset} ({code}); see the broker's log")]
     Read { offset: Offset, code: ErrorCode },
-    /// The operation may be repeated once there is working memory for so many bytes of records.
+    /// The operation may be repeated once there is working memory for this many bytes of records.
     #[error("the schedule waits for memory; see chronik.services.memory.bytes")]
     Memory(usize),
-    /// Others need the working memory, which had room for so many bytes. The store must be loaded again.
+    /// Other tasks need the working memory, which had room for this many bytes. The store must be loaded again.
     #[error("the schedule has held memory for too long; see chronik.services.memory.bytes")]
     Evicted(usize),
     /// A write has failed with an unknown outcome, so the store must be loaded again.
@@ -102,7 +102,7 @@ impl Kind {
         self.compressed_batch(Compression::None, values, now)
     }
 
-    /// Like [`Kind::batch`]. Only [`Kind::read`] decompresses it.
+    /// Like [`Kind::batch`], with compression. Read such a batch with [`Kind::read`]: `values` does not decompress.
     pub(crate) fn compressed_batch(
         self,
         compression: Compression,

@@ -39,8 +39,8 @@ pub(crate) const UNCLAIMED_BYTES_MAX: usize = 8 << 10;
 /// The most entries that one merge visits, and that one call of [`Store::carry`] moves.
 const MERGE_ENTRIES_MAX: usize = 20_000;
 const CARRY_ENTRIES_MAX: usize = 2000;
-/// The maximum number of [`Step`]s before a flush. `SMALL_TABLES_MAX` is how many tables may exist, however small,
-/// before they are compacted.
+/// The maximum number of [`Step`]s before a flush. `SMALL_TABLES_MAX` is how many tables may exist, beyond the number
+/// that their total size justifies, before they are compacted.
 const STEPS_MAX: usize = 64;
 const SMALL_TABLES_MAX: u64 = 32;
 const DAY_MS: u64 = 86_400_000;
@@ -121,14 +121,14 @@ pub(crate) struct Store {
     /// How much of the log a new leader would have to ingest again.
     unflushed_bytes: u64,
     has_carried: bool,
-    /// The value of `ingested` when the first entry was last found to be pending and not taken. Until more is ingested,
-    /// there are no cancelled entries to skip.
+    /// The value of `ingested` when `take_due` last stopped at a pending record. While `ingested` is unchanged, that
+    /// record is still first, so there are no cancelled entries to skip.
     first_checked: Option<Offset>,
     pub(crate) ingested: Offset,
     unstable: Unstable,
     /// Whether the first record is due, and waits for the outcome of a transaction.
     pub(crate) is_held: bool,
-    /// The offsets of the ingested cancellations whose id named no pending record, until the caller takes them.
+    /// The offsets of the ingested cancellations whose id matched no pending record. The caller drains this list.
     pub(crate) unmatched: Vec<Offset>,
     pub(crate) counts: Counts,
     pub(crate) outbox: Outbox,
@@ -254,7 +254,7 @@ impl Store {
         }
         self.tables.retain(|table| !table.is_exhausted());
         if self.tables.is_empty() && self.buffer.is_empty() {
-            // The counts are too high if the log has lost pages.
+            // Reset the counts, which are too high if the log has lost pages.
             self.counts = Counts { pending: 0, rejected: 0, ..self.counts };
         }
         merged

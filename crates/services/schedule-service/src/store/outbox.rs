@@ -25,7 +25,7 @@ pub(crate) struct Round {
     pub(crate) partitioner: Option<Partitioner>,
     pub(crate) producer: ProducerId,
     pub(crate) epoch: ProducerEpoch,
-    /// When the round began. Its records are not stamped earlier, whatever the next leader's clock says.
+    /// When the round began. Its records never get an earlier timestamp, even if a later leader's clock is behind.
     pub(crate) began: Millis,
 }
 
@@ -35,7 +35,7 @@ pub(crate) enum Outcome {
     Delivered,
     /// The batch was refused because of these records. The map has each record's index and the reason.
     Invalid(SortedMap<usize, String>),
-    /// The batch was refused for its content, but the response names no record.
+    /// The batch was refused for its content, but the response does not identify a record.
     Refused(String),
 }
 
@@ -102,8 +102,8 @@ impl Outbox {
         batches.into_iter().map(|(index, batch)| (index, batch.build())).collect()
     }
 
-    /// Ends the round. The records of a partition without an outcome stay. Returns the number of delivered records,
-    /// and a reason if some are rejected.
+    /// Ends the round. Records for a partition without an outcome stay in the outbox. Returns the number of delivered
+    /// records, and a reason if any record was rejected.
     pub(crate) fn settle(&mut self, outcomes: &SortedMap<PartitionIndex, Outcome>) -> (u64, Option<String>) {
         let Some((round, count)) = self.round.take() else { return (0, None) };
         let entries = std::mem::take(&mut self.entries);

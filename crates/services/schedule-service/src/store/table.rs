@@ -35,7 +35,7 @@ pub(crate) struct Table {
     pub(crate) until: Offset,
     /// The bytes that its entries took in the buffer.
     weight: u64,
-    /// The schedule's traffic, and the time, when it was written.
+    /// The schedule's count of produced and delivered bytes, and the time, when the table was written.
     pub(crate) traffic: u64,
     pub(crate) written: Millis,
     /// The first block that may have entries left.
@@ -90,7 +90,7 @@ fn filter_bits(name: NameHash, bytes: usize) -> impl Iterator<Item = (usize, u8)
 }
 
 impl Table {
-    /// Encodes entries, which are in order and at least one. The table is usable after [`Table::place`].
+    /// Encodes `entries`, which must be sorted and not empty. The table is usable after [`Table::place`].
     pub(crate) fn build(
         entries: impl Iterator<Item = Box<[u8]>>,
         block_bytes: usize,

@@ -1,7 +1,7 @@
 //! Looks beyond the last stable offset for records that cancel or replace a pending one.
 //!
-//! Those records are acknowledged, but cannot be ingested before the open transactions have ended. Nothing of this is
-//! stored: a new leader reads them again.
+//! Those records are acknowledged, but cannot be ingested before the open transactions have ended. This module's state
+//! is not persisted: a new leader reads the records again.
 
 use chronik_calls::headers::Position;
 use chronik_types::{Millis, Offset, SortedMap};
@@ -13,10 +13,10 @@ use super::log::{Fault, Log};
 
 /// The memory that a reference takes in its map.
 const REFERENCE_BYTES: usize = 128;
-/// So many references are kept however small the buffer is.
+/// The minimum limit on the number of references, however small the buffer is.
 const REFERENCES_MIN: usize = 32;
 
-/// How a record names the one that it cancels or replaces.
+/// How a record identifies the pending record that it cancels or replaces.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Reference {
     Id(NameHash),
@@ -42,7 +42,7 @@ pub(super) struct Unstable {
     /// If reading stopped at `next` for lack of memory: when that record was appended. The unread records may cancel
     /// anything that is due from then on.
     unread_since: Option<Millis>,
-    /// The earliest due time among these records that are not transactional themselves, and that record's offset.
+    /// The earliest due time among the non-transactional records not yet ingested, and that record's offset.
     first_due: Option<(Millis, Offset)>,
 }
 
@@ -67,7 +67,7 @@ impl Unstable {
         }
     }
 
-    /// Whether a record may have this id.
+    /// Whether a record that is not yet ingested may have this id.
     pub(super) fn may_have(&self, name: NameHash) -> bool {
         let all = (Reference::Id(name), false)..=(Reference::Id(name), true);
         self.unread_since.is_some() || self.references.range(all).next().is_some()
@@ -94,8 +94,8 @@ impl Unstable {
 }
 
 impl Store {
-    /// Reads what is not ingested below `until`, which is at most the high watermark. This must follow the last
-    /// [`Store::ingest`] before due records are taken.
+    /// Scans the log from the ingested offset to `until`, which is at most the high watermark. Call this after the last
+    /// [`Store::ingest`], and before taking due records.
     pub(crate) async fn read_unstable(&mut self, log: &impl Log, until: Offset) -> Result<(), Fault> {
         let count_max = (self.limits.buffer / 4 / REFERENCE_BYTES).max(REFERENCES_MIN);
         let unstable = &mut self.unstable;

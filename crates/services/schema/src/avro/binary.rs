@@ -1,12 +1,12 @@
 //! Reads the parts of Avro's binary encoding, and says where a payload is wrong.
 //!
-//! It is stricter than Java where other readers fail: a string must be UTF-8, a boolean 0 or 1, and the size
-//! of a block, if given, must be true. Nothing is allocated unless reading fails.
+//! It refuses some payloads that Java accepts but other readers do not: a string must be UTF-8, a boolean 0 or 1, and
+//! the size of a block, if given, must be correct. Nothing is allocated unless reading fails.
 
 use super::name::clip;
 use crate::InvalidPayload;
 
-/// The most steps of a path that an error names: those closest to the mistake.
+/// The maximum number of path steps in an error. The innermost steps are kept.
 const PATH_STEPS_MAX: usize = 32;
 
 /// An error in a payload or a value. Each enclosing value adds a step to its path as the error is returned.

@@ -124,7 +124,7 @@ impl Compiler<'_> {
                 let decimal = Primitive::Decimal { precision: precision as u8, scale: scale as u8 };
                 self.leaf(decimal, How::Decimal(size, 10_u128.pow(precision as u32), scale))
             }
-            // Connect's converters write 64 where the source names no precision.
+            // Connect's converters write 64 if the source specifies no precision.
             Logical::Decimal { precision: 64, .. } if self.connect_name(id).is_some() => {
                 self.leaf(ANY_DECIMAL, How::Json(id))
             }
@@ -176,7 +176,7 @@ impl Compiler<'_> {
         for &branch in branches {
             let inner = if is_optional { depth } else { depth + 1 };
             let step = if self.is_null(branch) { None } else { Some(self.step(branch, inner)?) };
-            // Full names tell branches apart that differ only in their namespace, whatever their order is.
+            // If branches share a simple name, use their full names, so that field names do not depend on branch order.
             let name = if counts[simple(branch)] > 1 { types[branch].label() } else { simple(branch) };
             if let Some(step) = &step {
                 let field = Field::new(name, step.node);

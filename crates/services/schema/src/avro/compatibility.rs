@@ -161,7 +161,8 @@ impl<'a> Comparison<'a> {
         Ok(causes)
     }
 
-    /// Returns why no branch of a reader's union reads a type: the fault of the first one that resembles it.
+    /// Returns `None` if a branch of the reader's union can read the writer's type. Otherwise returns the cause from
+    /// the first branch of the same kind and name, or `Cause::Branch` if there is no such branch.
     fn branches(
         &mut self,
         branches: &[TypeId],

@@ -2,7 +2,8 @@
 //!
 //! A union's value other than null is an object with the name of its branch as the only key. Bytes are a string
 //! of the characters U+0000 to U+00FF. A float is printed as the double of the same value. Logical types
-//! are not applied. [`Notation::Plain`] differs in all of that but the bytes.
+//! are not applied. [`Notation::Plain`] instead unwraps unambiguous unions, prints floats as floats, and applies
+//! logical types.
 
 use std::fmt::LowerExp;
 
@@ -138,7 +139,7 @@ impl<'a> Decoder<'a> {
         Ok(Json::from(Members::from([(self.name(self.types[branch].label())?, value)])))
     }
 
-    /// Returns whether a value of the branch `own` could be taken for one of another branch.
+    /// Returns whether `value`, which belongs to the branch `own`, could be mistaken for a value of another branch.
     fn fits_another(&mut self, branches: &[TypeId], own: TypeId, value: &Json) -> Result<bool, Fault> {
         self.spend(8 * branches.len())?;
         let mut others = branches.iter().filter(|branch| **branch != own).map(|branch| &self.types[*branch]);

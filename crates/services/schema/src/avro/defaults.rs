@@ -6,7 +6,7 @@ use super::types::{Budget, Field, Kind, TypeId, Types};
 use crate::json::{DEPTH_MAX, Members};
 use crate::{InvalidSchema, Json};
 
-/// The most work on all defaults of a schema. The default of a record takes in the defaults of its fields.
+/// The budget for checking all defaults of a schema. Checking a record's default can check its fields' defaults again.
 pub(super) const STEPS_MAX: usize = 1_000_000;
 
 /// Checks the defaults in a schema's own text. As in Java, any string passes for an enum or a fixed type.

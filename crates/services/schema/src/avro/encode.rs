@@ -233,7 +233,7 @@ impl Encoder<'_> {
         let types = self.types;
         let mut fitting = None;
         let mut faults = Vec::new();
-        // Prefer Avro's standard encoding: in a union with a string, a date must name its branch.
+        // Prefer Avro's standard encoding: in a union with a string, a date string must be wrapped in its branch name.
         let is_standard = branches.iter().any(|&branch| has_json_type_of(types.kind(branch), value));
         // `1.0` is an integer only if no branch takes fractions.
         let is_real = value.as_i64().is_none()
@@ -270,7 +270,7 @@ impl Encoder<'_> {
     }
 }
 
-/// Returns whether a branch is worth trying for a value that does not name one.
+/// Returns whether `value` has the JSON type that values of `kind` have in Avro's JSON encoding.
 pub(super) fn has_json_type_of(kind: &Kind, value: &Json) -> bool {
     matches!(
         (kind, value),

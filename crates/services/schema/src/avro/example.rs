@@ -6,7 +6,7 @@ use super::types::{Budget, Kind, TypeId, Types};
 use crate::Json;
 use crate::json::Members;
 
-/// About the most values in an example. It also bounds its depth.
+/// The approximate limit on the number of values in an example. It also bounds the example's depth.
 const STEPS_MAX: usize = 150;
 
 pub(super) struct Examples<'a> {

@@ -1,7 +1,7 @@
 //! Puts the causes of an incompatibility into words: the field, what differs, an example, and the remedy.
 //!
 //! The kinds are Java's. Whatever is wrong inside a branch of a reader's union has the kind
-//! `MISSING_UNION_BRANCH`, but the words still name the field that is at fault.
+//! `MISSING_UNION_BRANCH`, but the message still identifies the field that is at fault.
 
 use chronik_types::SortedSet;
 

@@ -1,4 +1,4 @@
-//! Changes that pass the compatibility rules, although a reader then gets other values than were written.
+//! Finds *hazards*: changes that pass the compatibility rules, but make a reader get values that were not written.
 //!
 //! Avro's schema resolution ignores logical types, and some of its promotions lose information. The search pairs types
 //! as a reader of the new schema does. The result is only advice, so the search stops silently when its budget is used

@@ -1,8 +1,8 @@
 //! Logical types as people write them: `12.34`, `"2027-01-07"`, `"2027-01-07T12:00:00.000Z"`.
 //!
-//! Besides those of Avro's specification, it knows the types that Debezium names only in `connect.name`. The readable
-//! form cannot be mistaken for the stored value in Avro's JSON encoding, so the encoder takes both. The fraction of a
-//! second has all digits of its unit, so that the times of one field sort as their texts do.
+//! It covers Avro's logical types, and those that Debezium declares only in `connect.name`. The readable (*shown*) form
+//! cannot be mistaken for the *stored* value in Avro's JSON encoding, so the encoder accepts both. Fractional seconds
+//! keep their trailing zeros, so that sorting a field's values as text sorts them by time.
 
 use std::fmt;
 
@@ -24,7 +24,7 @@ const UUID_GROUPS: [usize; 5] = [8, 4, 4, 4, 12];
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Logical {
-    /// `size` is that of a fixed type.
+    /// A decimal. `size` is its length in bytes if the underlying type is `fixed`.
     Decimal {
         precision: usize,
         scale: usize,
@@ -51,7 +51,7 @@ pub(super) enum Clock {
 }
 
 impl Logical {
-    /// Returns a type's logical type, if it has a known one that suits it.
+    /// Returns the logical type that `ty` declares, if it is known and valid for the underlying type.
     pub(super) fn of(ty: &Type) -> Option<Logical> {
         let name =
             ty.properties.get("logicalType").or_else(|| ty.properties.get("connect.name"))?.as_str()?;
@@ -155,7 +155,7 @@ impl Logical {
                     (Clock::TimeOfDay, _) => since_epoch(&format!("1970-01-01T{text}"))?,
                     (Clock::Local, _) => since_epoch(text)?,
                     // Parse UTC times as a `DateTime`, since jiff's `Timestamp` ends before 9999-12-31, which often
-                    // stands for "never".
+                    // means "never".
                     (Clock::Utc, Some(utc)) => since_epoch(utc)?,
                     (Clock::Utc, None) => text.parse::<Timestamp>().ok()?.as_nanosecond(),
                 };
@@ -165,7 +165,7 @@ impl Logical {
     }
 }
 
-/// Says what a value must look like.
+/// Describes the expected form of a value, for error messages.
 impl fmt::Display for Logical {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {

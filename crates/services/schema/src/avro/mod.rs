@@ -74,7 +74,7 @@ impl Schema {
     }
 
     pub(crate) fn normalized(&self) -> Result<String, InvalidSchema> {
-        // Confluent's normalized text is parsed again, which moves types without a namespace into the enclosing one.
+        // Like Confluent, parse the normalized text again. This moves types without a namespace into the enclosing one.
         let sorted = print::print(&self.types, self.root, Style::Normalized)?;
         let parser = parse::Parser::with_dependencies_of(&self.types);
         Ok(Schema::parse_after(parser, &sorted, Checks::Stored)?.text)
@@ -119,8 +119,8 @@ impl Schema {
         matches!(self.types.kind(self.root), Kind::Bytes)
     }
 
-    /// Returns whether serializers write each value in only one way, and no two values are shown alike. Arrays and maps
-    /// can be cut into blocks, and numbers with fractions and logical types have several spellings.
+    /// Returns whether payloads and their JSON values correspond one to one. That rules out arrays and maps, which can
+    /// be split into blocks in many ways, and floats and logical types, which have several spellings.
     pub(crate) fn has_one_encoding(&self) -> bool {
         let is_null = |id: &TypeId| matches!(self.types.kind(*id), Kind::Null);
         let is_record = |id: &TypeId| matches!(self.types.kind(*id), Kind::Record(_));

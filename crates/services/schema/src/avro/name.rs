@@ -38,7 +38,7 @@ impl Name {
     }
 }
 
-/// Checks a name without dots. `what` says what it names. Stored schemas may have letters beyond ASCII.
+/// Checks a name without dots. `what` is the kind of name, for the error. Stored schemas may have non-ASCII letters.
 pub(super) fn check(what: &str, name: &str, checks: Checks) -> Result<(), InvalidSchema> {
     let allowed = |c: char| c == '_' || c.is_alphanumeric() && (c.is_ascii() || checks == Checks::Stored);
     if name.chars().next().is_some_and(|first| !first.is_numeric()) && name.chars().all(allowed) {
@@ -58,7 +58,7 @@ pub(super) fn clip(text: &str) -> Cow<'_, str> {
     Cow::Owned(format!("{}...", &text[..text.floor_char_boundary(QUOTED_BYTES_MAX)]))
 }
 
-/// Says in which field a mistake is, unless a field inside it was named already.
+/// Prefixes an error with the field in which it occurred, unless it already starts with a more deeply nested field.
 pub(super) fn in_field(record: &str, field: &str, error: InvalidSchema) -> InvalidSchema {
     if error.0.starts_with("field ") {
         return error;

@@ -70,7 +70,7 @@ pub(super) fn respell(value: &mut Json) {
     }
 }
 
-/// Turns a value into what a Java program writes that has read it with Jackson's defaults: `1.10` becomes `1.1`.
+/// Respells a value's numbers as a round trip through Jackson with default settings would: `1.10` becomes `1.1`.
 pub fn respell_as_java(value: &mut Json) {
     match value {
         Json::Array(items) => items.iter_mut().for_each(respell_as_java),

@@ -35,12 +35,12 @@ pub(super) struct Parser {
     /// The names that were used and are not defined yet. As in Java, each has a record without fields as its
     /// placeholder until the end of the text.
     undefined: IndexMap<String, TypeId>,
-    /// The type that each placeholder stands for.
+    /// The type that replaces each placeholder.
     defined_later: SortedMap<TypeId, TypeId>,
     /// The entries that the primitive types without properties share.
     primitives: Vec<TypeId>,
-    /// Whether a field of the current record refers to a type whose definition is not complete. `unrepeatable` has the
-    /// records for which that was so, since Java refuses a second definition of those.
+    /// Whether a field of the current record refers to a type whose definition is not complete. Such a record is added
+    /// to `unrepeatable`, since Java refuses a second definition of it.
     has_open_reference: bool,
     unrepeatable: SortedSet<TypeId>,
     name_bytes: usize,

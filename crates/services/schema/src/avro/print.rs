@@ -13,7 +13,7 @@ use crate::{InvalidSchema, Json};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Style {
-    /// Types of dependencies stay names.
+    /// Types from dependencies are printed as their names.
     Stored,
     /// Types of dependencies are defined in the text.
     Resolved,

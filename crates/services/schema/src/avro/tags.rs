@@ -79,7 +79,7 @@ fn records_by_name(types: &Types) -> IndexMap<&str, TypeId> {
     records
 }
 
-/// Returns the record of an entity, and the position of the field if it is one.
+/// Returns the record that an entity belongs to and, if the entity is a field, the field's position.
 fn locate(
     types: &Types,
     records: &IndexMap<&str, TypeId>,

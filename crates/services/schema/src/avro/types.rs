@@ -63,13 +63,13 @@ pub(super) enum Kind {
 #[derive(Clone, Debug)]
 pub(super) struct Enum {
     pub(super) symbols: IndexSet<String>,
-    /// The symbol that a reader takes for one that it does not know.
+    /// The symbol that a reader substitutes for an unknown symbol.
     pub(super) default: Option<String>,
 }
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Record {
-    /// Declared as `error`, which only Avro's RPC tells from a record.
+    /// Whether it is declared as `error`. Only Avro's RPC treats an error differently from a record.
     pub(super) is_error: bool,
     pub(super) fields: IndexMap<String, Field>,
 }
@@ -238,7 +238,7 @@ impl Budget {
         Budget(Some(steps))
     }
 
-    /// Takes one step, and more for the `bytes` that it copies, compares or hashes. Returns whether any were left.
+    /// Spends one step, plus one per 32 `bytes` copied, compared or hashed. Returns false if the budget is exhausted.
     pub(super) fn spend(&mut self, bytes: usize) -> bool {
         self.0 = self.0.and_then(|left| left.checked_sub(1 + bytes / 32));
         !self.is_spent()

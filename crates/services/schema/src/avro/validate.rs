@@ -12,7 +12,7 @@ use crate::InvalidPayload;
 const DEPTH_MAX: usize = 1000;
 /// The most records for each byte of a payload. Records take no bytes of their own.
 const RECORDS_PER_BYTE_MAX: usize = 2;
-/// The most items that take no bytes in a payload. They cost us nothing, but a consumer has to build them.
+/// The maximum number of zero-byte array items in a payload. They are free to validate, but a consumer must build them.
 const EMPTY_ITEMS_MAX: usize = 1 << 16;
 
 /// How the values of a type are encoded.
@@ -26,7 +26,7 @@ enum Shape {
     Bytes,
     String,
     Enum(usize),
-    /// An array. It and the following shapes are nested, and name a type whose parts are in the [`Layout`].
+    /// An array, with the type of its items. The type ids in this and the following variants index the [`Layout`].
     Array(TypeId),
     Map(TypeId),
     Union(TypeId),

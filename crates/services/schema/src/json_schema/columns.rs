@@ -1,7 +1,8 @@
 //! The [`Shape`] of a JSON Schema.
 //!
 //! An object has the properties of all subschemas that may apply to it: through `$ref`, `allOf`, `anyOf`, `oneOf`,
-//! `then`, `else` and `dependentSchemas`. A value gets a type of its own if those allow only one besides null.
+//! `then`, `else` and `dependentSchemas`. A value gets a typed column if its subschemas allow only one type besides
+//! null, and otherwise a string column.
 
 use chronik_types::SortedMap;
 use indexmap::IndexMap;

@@ -1,6 +1,6 @@
-//! Gives the properties that a document lacks their `default`, as Confluent's REST Proxy does.
+//! Fills in the `default` of each property that is missing from a document, as Confluent's REST Proxy does.
 //!
-//! Only subschemas that are certain to apply count: not those of `anyOf`, `oneOf` or `if`. A default is taken as it is.
+//! Subschemas under `anyOf`, `oneOf` or `if` are ignored, since they may not apply. A default is inserted unchanged.
 
 use super::budget::{Budget, Exhausted, VISIT};
 use super::graph::{Combinator, Graph, NodeId};

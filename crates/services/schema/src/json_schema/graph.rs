@@ -125,7 +125,7 @@ pub(super) struct ArrayKeywords {
     pub additional: Option<NodeId>,
     pub unevaluated: Option<NodeId>,
     pub contains: Option<NodeId>,
-    /// With `contains`, the minimum is always set from draft 2019 on, and never before.
+    /// `minContains` and `maxContains`, which exist from draft 2019 on. With `contains`, the minimum defaults to 1.
     pub contained: Count,
 }
 
@@ -158,7 +158,7 @@ impl Type {
         ["null", "boolean", "integer", "number", "string", "array", "object"][self as usize]
     }
 
-    /// Returns the type of a value. That of an integer is `Number`.
+    /// Returns the type of a value. An integer has the type `Number`.
     pub(super) fn of(value: &Json) -> Type {
         match value {
             Json::Null => Type::Null,

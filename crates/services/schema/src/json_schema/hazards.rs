@@ -13,7 +13,7 @@ const HAZARDS_MAX: usize = 20;
 /// Constraints that the compatibility rules do not look at.
 const UNCHECKED: [&str; 6] = ["if", "then", "else", "contains", "propertyNames", "patternProperties"];
 
-/// Annotations that say how a value is to be read. Kafka Connect keeps logical types and a decimal's scale in its own.
+/// Annotations that affect how a value is read. Kafka Connect keeps types and a decimal's scale in `connect.*`.
 const INTERPRETATIONS: [&str; 5] =
     ["format", "contentEncoding", "contentMediaType", "connect.type", "connect.parameters"];
 

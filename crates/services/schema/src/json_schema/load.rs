@@ -51,7 +51,7 @@ pub(super) fn load(
     }
 }
 
-/// Returns whether following `$ref` alone can go on for ever.
+/// Returns whether the graph has a cycle that consists only of `$ref` edges.
 fn has_reference_cycle(graph: &Graph) -> bool {
     let mut reached_from = vec![None; graph.nodes.len()];
     (0..graph.nodes.len()).any(|start| {

@@ -1,8 +1,8 @@
 //! JSON Schema, drafts 4 to 2020. Without `$schema`, a schema is of draft 7.
 //!
-//! `document` has the text, and `load` turns it into a `graph`, on which `compare` and `validate` work. Both
-//! count their steps (`budget`), which is why no library validates here: schemas and records come from clients,
-//! and validation runs on the produce path.
+//! `document` parses the text, and `load` turns it into a `graph`, on which `compare` and `validate` work. Schemas and
+//! records come from clients, and validation runs on the produce path, so both must bound their work (`budget`). That
+//! is why this module does not use a validation library.
 
 mod budget;
 pub(crate) mod columns;
@@ -29,7 +29,7 @@ use crate::{
     Tagged,
 };
 
-/// The most commas and opening brackets in a new schema. Its cost depends on them, more than on its length.
+/// The limit on commas and opening brackets in a new schema. They predict its cost better than its length does.
 const VALUES_MAX: usize = 80_000;
 
 #[derive(Debug)]

@@ -1,4 +1,4 @@
-//! Exact decimal numbers. As doubles, 19.99 is no multiple of 0.01, and large integers are all alike.
+//! Exact decimal numbers. With doubles, 19.99 is not a multiple of 0.01, and distinct large integers compare equal.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -67,7 +67,7 @@ impl Decimal {
             return true;
         }
         let Ok(modulus) = divisor.digits.parse::<u128>() else { return true };
-        // Further zeros add no factor that the modulus lacks.
+        // Cap the trailing zeros: the modulus has fewer than 4 factors of 2 or 5 per digit, so more change nothing.
         let zeros = (self.exponent - divisor.exponent).min(4 * divisor.digits.len() as i64);
         let digits = self.digits.bytes().map(|digit| digit - b'0').chain((0..zeros).map(|_| 0));
         let remainder = digits.fold(0, |rest, digit| (10 * rest + u128::from(digit)) % modulus);

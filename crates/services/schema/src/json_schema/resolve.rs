@@ -1,4 +1,4 @@
-//! Finds the subschema that a `$ref` names, in the schema or in its dependencies. Nothing is ever fetched.
+//! Finds the subschema that a `$ref` points to, in the schema or in its dependencies. Nothing is ever fetched.
 //!
 //! A resource is a document, or a subschema with an `$id`. A dependency is known by its reference's name and by
 //! its `$id`.
@@ -139,7 +139,7 @@ impl<'a> Resolver<'a> {
         Some(place)
     }
 
-    /// Returns the scope of a subschema that is reached from `outer`, unless that is one scope too many.
+    /// Returns the scope of a subschema that is reached from `outer`, or `None` if it would exceed `SCOPES_MAX`.
     pub(super) fn enter(&mut self, outer: Scope, Place { resource, .. }: Place<'a>) -> Option<Scope> {
         *self.entered.entry((outer, resource)).or_insert_with(|| {
             let own = &self.resources[resource].dynamic_anchors;

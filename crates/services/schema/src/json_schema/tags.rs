@@ -1,6 +1,6 @@
 //! Tags of objects and properties: the keyword `confluent:tags`.
 //!
-//! A path names each step from the root: `object.NAME` for a property, `array` for the items, `oneof.0` for a
+//! A path lists each step from the root: `object.NAME` for a property, `array` for the items, `oneof.0` for a
 //! branch, and `definitions.NAME` for a definition. A path that ends in `object` is that object as a record.
 
 use indexmap::IndexSet;

@@ -53,7 +53,7 @@ impl From<Exhausted> for Stop {
 
 type Checked = Result<(), Stop>;
 
-/// For each item or property, whether a subschema was applied to it. Empty if no `unevaluated` keyword asks.
+/// For each item or property, whether a subschema was applied to it. Empty unless an `unevaluated*` keyword needs it.
 type Evaluated = [bool];
 
 struct Validator<'a> {
@@ -62,7 +62,7 @@ struct Validator<'a> {
     depth: usize,
     /// Whether this is a trial, as inside `anyOf`: only the verdict is needed, and no message is built.
     is_trial: bool,
-    /// Whether the array or object at an address is valid for the target of a `$ref`, if a trial has asked.
+    /// The cached results of trials: whether the array or object at an address is valid for the target of a `$ref`.
     answers: IndexMap<(NodeId, *const Json), bool>,
     fault: InvalidPayload,
 }
@@ -130,7 +130,7 @@ impl Validator<'_> {
         Ok(())
     }
 
-    /// Returns whether a value is valid. What an invalid one has evaluated does not count.
+    /// Returns whether a value is valid, without building a message. Updates `evaluated` only if the value is valid.
     fn passes(&mut self, id: NodeId, value: &Json, evaluated: &mut Evaluated) -> Result<bool, Exhausted> {
         self.budget.spend(evaluated.len() / 8)?;
         let mut marks = evaluated.to_vec();

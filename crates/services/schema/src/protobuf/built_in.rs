@@ -1,7 +1,7 @@
 //! The files that a schema may import without a reference: Google's common types and Confluent's own.
 //!
-//! Only what affects names and payloads is declared. In `descriptor.proto`, options, features and source positions are
-//! there for their names, so a payload's fields of these types decode as empty.
+//! Only what affects names and payloads is declared. In `descriptor.proto`, the types for options, features and source
+//! positions are empty stubs that let names resolve, so a payload's fields of these types decode as empty.
 
 use std::sync::LazyLock;
 

@@ -34,7 +34,7 @@ pub(super) fn incompatibilities(reader: &Schema, writer: &Schema) -> Vec<Incompa
     comparison.findings.into_vec()
 }
 
-/// The class of scalar types that share an encoding. An enum is an `int32`.
+/// Maps all scalar types that share a wire encoding to one representative type. Callers treat an enum as `int32`.
 pub(super) fn encoding(scalar: Scalar) -> Scalar {
     match scalar {
         Scalar::Int64 | Scalar::Uint32 | Scalar::Uint64 | Scalar::Bool => Scalar::Int32,
@@ -105,7 +105,7 @@ struct Comparison<'a> {
     findings: Findings,
     /// The imported messages that were compared, or are about to be.
     imported: IndexSet<&'a str>,
-    /// The imported messages that are incompatible, or use one that is.
+    /// The imported messages that are incompatible, or that use an incompatible message.
     broken: IndexSet<&'a str>,
 }
 
@@ -156,7 +156,7 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    /// Compares an imported message and those that it uses, unless that was done before.
+    /// Returns whether an imported message, or a message that it uses, is incompatible. Compares each message once.
     fn is_broken(&mut self, name: &'a str) -> bool {
         let before = self.findings.count();
         let mut is_broken = false;

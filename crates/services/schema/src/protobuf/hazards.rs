@@ -1,6 +1,6 @@
-//! Changes that Confluent's rules allow, although a reader then gets other values than were written.
+//! Finds *hazards*: changes that Confluent's rules allow, but that make a reader get values that were not written.
 //!
-//! A field that only has a new name is no hazard: nothing shows whether its meaning has changed too.
+//! Renaming a field is not reported, since the schema does not show whether the field's meaning has changed too.
 
 use chronik_types::SortedMap;
 use indexmap::{IndexMap, IndexSet};

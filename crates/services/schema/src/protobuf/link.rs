@@ -1,8 +1,8 @@
 //! Resolves the names of types and custom options.
 //!
 //! As in Confluent's registry, a file sees every dependency and every built-in file, whatever it imports. A name
-//! is sought in the innermost scope first, and as a whole. The work is bounded, because long names in deep
-//! scopes make it grow faster than the text.
+//! is looked up with all of its parts, from the innermost scope outwards. The work has a limit, because long names in
+//! deep scopes make it grow faster than the text.
 
 use std::sync::Arc;
 

@@ -34,7 +34,7 @@ use crate::{
 
 pub(crate) use payload::columns::Step;
 
-/// The most semicolons, commas, dots and braces in a new schema. Its cost depends on them, more than on its length.
+/// The limit on semicolons, commas, dots and braces in a new schema. They predict its cost better than its length does.
 const PARTS_MAX: usize = 100_000;
 
 #[derive(Debug)]

@@ -93,7 +93,7 @@ fn message(this: &mut Message) -> Normalized {
     extends(&mut this.extends)
 }
 
-/// Replaces each `repeated XEntry` by a map, and removes the entry type. A type that is used twice is no entry.
+/// Replaces each `repeated XEntry` by a map, and removes the entry type. An entry type that two fields use is kept.
 fn restore_maps(message: &mut Message) {
     let mut uses: IndexMap<&str, Vec<usize>> = IndexMap::new();
     for (index, field) in message.fields.iter().enumerate() {
@@ -204,8 +204,8 @@ fn options(options: &mut Vec<Setting>) {
     }
 }
 
-/// Joins two parts of an option. Only the first level is merged, and a field that both have becomes a list: the types
-/// of the fields are not looked at, and merging two values of a repeated one would make them one.
+/// Joins two parts of an option. Only the first level is merged, and a field that both parts have becomes a list. The
+/// field may be repeated (its type is not looked up), and a deeper merge would then collapse two items into one.
 fn join(known: &mut Value, more: Value) {
     match (known, more) {
         (Value::Message(fields), Value::Message(more)) => {

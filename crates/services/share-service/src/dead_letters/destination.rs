@@ -1,7 +1,7 @@
 //! The partition that a share partition's dead letters go to: finding and checking it, creating its topic, appending.
 //!
 //! The broker writes with its own rights, so a topic must have the required prefix and must have opted in, and whoever
-//! names it in a group's settings needs Write on it. The topic's schema validation applies to the copied records.
+//! configures it for a group needs Write on it. The topic's schema validation applies to the copied records.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,14 +25,14 @@ use super::obstacle::Obstacle;
 const APPEND_MAX: Duration = Duration::from_secs(12);
 const CREATION_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A partition of a dead-letter topic that can take records, as far as the image tells.
+/// A partition of a dead-letter topic that accepts records, according to the metadata image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Destination {
     topic: TopicId,
     index: PartitionIndex,
     leader: NodeId,
     /// Whether the topic is mirrored and forwards records to its source. Only a Produce request is forwarded, so a
-    /// direct append will not do.
+    /// direct append cannot be used.
     pub(super) is_forwarded: bool,
     pub(super) is_compacted: bool,
     pub(super) batch_bytes_max: usize,
@@ -92,7 +92,7 @@ impl Destination {
         }
     }
 
-    /// Appends a batch with acks=all. After an error it may be in the log even so.
+    /// Appends a batch with `acks=all`. The batch may be in the log even if this fails.
     pub(super) async fn append(
         &self,
         replicas: &Replicas,
@@ -154,7 +154,7 @@ impl Destination {
     }
 }
 
-/// Has the controller create a dead-letter topic with Kafka's settings for one. An existing topic is no error.
+/// Has the controller create a dead-letter topic with the settings that Kafka uses. Succeeds if the topic exists.
 async fn create(cluster: &Arc<Cluster>, name: &Name) -> Result<(), String> {
     let configs = [("errors.deadletterqueue.group.enable", "true"), ("message.timestamp.type", "CreateTime")];
     let configs =

@@ -1,8 +1,8 @@
 //! Writes the dead letters of share partitions (KIP-1191): one record in the group's dead-letter topic for each record
 //! that was rejected or has used up its delivery attempts.
 //!
-//! An offset is reported as finished only when its letter is committed, or when it needs none. While the topic takes no
-//! letters the writer waits, tries again with the current settings, and says so in the log and in a gauge. Letters are
+//! An offset is reported as finished only when its letter is committed, or when it needs none. While the topic refuses
+//! letters, the writer retries with the current settings, and reports the delay in the log and in a gauge. Letters are
 //! written at least once.
 //!
 //! The work is done in rounds: read a piece of the source, make its letters, append them. Few rounds run at a time, and
@@ -39,7 +39,7 @@ const ROUNDS_MAX: usize = 16;
 const RETRIES_MAX: usize = 4;
 const SLOW_ROUND: Duration = Duration::from_secs(1);
 const BACKOFF: Backoff = Backoff::from_millis(50, 5000);
-/// An obstacle is logged once the backoff has grown to this. Shorter ones are leader changes and topic creations.
+/// An obstacle is logged only once the backoff has grown to this, so leader changes and topic creations stay quiet.
 const WARN_FROM: Duration = Duration::from_millis(800);
 /// If a letter is too large for the topic, the writer sleeps this many backoffs before it reads the record again,
 /// unless the settings change.
@@ -82,7 +82,7 @@ impl DeadLetters {
     }
 
     /// Writes the dead letters of `ranges`, which are ascending and disjoint. Calls `finished` with the first and last
-    /// offset of each part of a range that is done, in order. Never gives up on the topic: drop the future to stop.
+    /// offset of each part of a range that is done, in order. Retries indefinitely: drop the future to stop.
     ///
     /// Errors: as [`Partition::check_leads`], if `source` is no longer led in `epoch`.
     pub(crate) async fn write(

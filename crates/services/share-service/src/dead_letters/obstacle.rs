@@ -43,7 +43,7 @@ pub(super) enum Obstacle {
 }
 
 impl Obstacle {
-    /// Returns the obstacle that an error of the topic's leader stands for. `bytes` is the size of the batch.
+    /// Converts the error code of a failed append to an obstacle. `bytes` is the size of the batch.
     pub(super) fn of_append(code: ErrorCode, bytes: usize) -> Obstacle {
         match code {
             ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge => Obstacle::TooLarge { bytes },

@@ -29,7 +29,7 @@ pub(super) enum Piece {
     Removed { until: Offset, is_compacted: bool },
 }
 
-/// Reads from the first of `offsets` on, for a group.
+/// Reads a piece of `source` on behalf of `group`, starting at the first of `offsets`.
 pub(super) async fn read(
     replicas: &Replicas,
     source: &Arc<Partition>,
@@ -42,7 +42,7 @@ pub(super) async fn read(
     let unreadable = |why: &dyn ToString| Obstacle::Unreadable { offset: from, why: why.to_string() };
     let is_compacted = source.settings().topic.cleanup_compact;
     if from >= source.offsets_in(epoch).map_err(|code| unreadable(&code))?.log_end {
-        // An unclean election has cut the log.
+        // An unclean election has truncated the log.
         return Ok(Piece::Removed { until: last.next(), is_compacted });
     }
     let read = Read {

@@ -78,7 +78,7 @@ impl Job {
             Ok((staging, last)) => self.replace(spans, staging, &last, |_, _| true).await.map(drop),
             Err(failure) => Err(failure),
         };
-        // An object that cannot be read must neither hold up later merges, nor have its neighbours downloaded for ever.
+        // Skip this run from now on if an object is unreadable. Retrying would block later merges and repeat downloads.
         if let Err(
             Failure::Store(Error::Missing(_) | Error::Damaged { .. })
             | Failure::Log(LogError::Corrupt { .. }),

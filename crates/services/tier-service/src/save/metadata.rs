@@ -14,7 +14,7 @@ use imbl::OrdMap;
 
 use crate::is_tiered;
 
-/// The end of the producer ids is rounded up to a multiple of this, so that what was saved long ago still holds.
+/// The saved bound on producer ids is rounded up to a multiple of this, so that it also covers ids assigned later.
 const PRODUCER_IDS_STEP: i64 = 1 << 36;
 
 pub(super) fn describe(cluster: &Cluster, image: &MetadataImage) -> Topics {
@@ -96,7 +96,7 @@ fn unsaved(state: &ClusterState) -> Unsaved {
         | StateKind::GroupSetting
         | StateKind::Schema
         | StateKind::Table => 0,
-        // The metadata only tells whether there are any.
+        // The metadata cannot count transactional ids, so report 1 if their topic exists.
         StateKind::TransactionalId => state.topic_named(CoordinatorTopic::TRANSACTIONS.name).is_some().into(),
         StateKind::Acl => state.acls().len(),
         StateKind::User => state.scram_credentials().len(),

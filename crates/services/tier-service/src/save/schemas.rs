@@ -1,5 +1,5 @@
-//! Copies the schema registry's topic to the bucket, on the broker that leads it. Records name their schemas by ids, so
-//! a restore without them could read nothing, or the wrong thing.
+//! Copies the schema registry's topic to the bucket, on the broker that leads it. Records refer to schemas only by id,
+//! so restored records could not be decoded correctly without that topic.
 //!
 //! A change is saved at once, so that a schema usually reaches the bucket before the records that use it.
 

@@ -47,7 +47,7 @@ thread_local! {
 /// The purpose of an I/O request, which decides how it is scheduled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Work {
-    /// Syncs that producers, in-sync followers or the quorum wait for, and all I/O that names no other kind.
+    /// Syncs that producers, in-sync followers or the quorum wait for, and all I/O that is not given another kind.
     Foreground,
     /// Writing the batches that the journal holds to their logs' own files.
     Journal,
@@ -266,7 +266,7 @@ impl Device {
         self.begin(Amount::contiguous(bytes), true)
     }
 
-    /// Begins the sync of a file that has `bytes` dirty bytes. With none it does not wait for a turn, since other
+    /// Begins the sync of a file that has `bytes` dirty bytes. If that is 0, it does not wait for a turn, since other
     /// threads may be waiting for locks that the caller holds.
     pub(super) fn begin_sync(&self, bytes: u64) -> Request<'_> {
         let amount = if bytes == 0 { Amount::default() } else { Amount::contiguous(bytes) };

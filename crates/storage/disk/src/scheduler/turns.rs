@@ -18,7 +18,7 @@ pub(super) struct Turns<T> {
 }
 
 /// Returns the weight of a kind of work. The journal comes first, because producers stall if it is not emptied.
-/// Catching up comes next, because a replica that is out of sync lowers durability, together with reads.
+/// Reads and catching up come next, the latter because a replica that is out of sync lowers durability.
 fn weight(work: Work) -> u64 {
     match work {
         Work::Journal => 8,

@@ -13,12 +13,12 @@ use chronik_records::batch::{BatchError, Entry, HEADER_LEN, HeaderMut};
 /// The part of a remote segment that is to be read.
 #[derive(Clone, Debug)]
 pub struct Input {
-    /// The object's key, for messages.
+    /// The object's key, for error messages.
     pub key: PathBuf,
-    /// The offsets of the segment. A batch that ends outside them is damaged, which its checksum would not show because
-    /// that does not cover the base offset.
+    /// The offsets of the segment. A batch that ends outside them is damaged. The batch's checksum cannot reveal this,
+    /// because it does not cover the base offset.
     pub bounds: Range<Offset>,
-    /// The batches whose last offset is in this range are taken.
+    /// Only batches whose last offset is in this range are passed on.
     pub wanted: Range<Offset>,
     pub size_bytes: u64,
     /// The leader epochs to write into the batches' headers, each with its first offset.
@@ -53,7 +53,7 @@ impl Feed {
 
     /// Takes the segment's next bytes, and calls `take` with each wanted batch that they complete.
     ///
-    /// Errors: `Corrupt`, also for an error of `take`.
+    /// Errors: `Corrupt` if a batch is invalid or `take` fails.
     pub(super) fn push(
         &mut self,
         bytes: &[u8],

@@ -2,8 +2,8 @@
 //!
 //! Offsets never change: a batch that loses records keeps its base offset, its last offset and thus its last sequence
 //! number. An empty batch is kept if it is its producer's last batch or the last of the cleaned range. A tombstone gets
-//! a delete horizon when first seen, a marker once its transaction's batches are gone. Both are removed after the
-//! horizon has passed (KIP-534).
+//! a delete horizon when it is first seen. A transaction marker gets one when its transaction's batches are gone. Both
+//! are removed after the horizon has passed (KIP-534).
 //!
 //! Unlike in Kafka, an empty batch is also kept at the start of each leader epoch above 0. Recovery and followers
 //! derive the epochs from the batches. If an epoch appeared to start later, a former leader would keep uncommitted
@@ -59,8 +59,8 @@ pub(super) enum Kept {
 }
 
 impl Rules {
-    /// Decides what to keep of a batch whose checksum has been verified. Batches must be passed in log order. For
-    /// the upgrade of an old message, `old_codec` is the codec that the result must have.
+    /// Decides what to keep of a batch whose checksum has been verified. Batches must be passed in log order. If the
+    /// batch was converted from a message of format 0 or 1, `old_codec` is that message's codec, which the result gets.
     ///
     /// Errors: the batch's content is malformed.
     pub(super) fn filter_batch(

@@ -49,8 +49,8 @@ use filter::{DECOMPRESSED_MAX, map_batch, verify};
 use output::Output;
 use transactions::Transactions;
 
-/// The number of bytes that a scan reads at a time. A chunk fits into the processor's cache, and little is read beyond
-/// the end of a step.
+/// The number of bytes that a scan reads at a time. It is small so that a chunk fits into the processor's cache, and so
+/// that little is read beyond the end of a step.
 const CHUNK_BYTES: usize = 128 << 10;
 
 /// An input segment of the compaction.
@@ -116,7 +116,7 @@ pub enum Step {
     More,
     /// A group is ready for [`crate::Log::swap_in`]; then there is more to do.
     Cleaned(Cleaned),
-    /// All is done: everything below this offset is clean ([`crate::Log::finish_cleaning`]).
+    /// The job is finished: everything below this offset is clean ([`crate::Log::finish_cleaning`]).
     Done(Offset),
 }
 
@@ -129,8 +129,8 @@ enum Pause {
 }
 
 impl Cleaning {
-    /// Makes new delete horizons count from `date` instead of the job's `now`. That time decides which horizons have
-    /// passed, so the caller may have chosen one that is behind.
+    /// Makes new delete horizons count from `date` instead of the job's `now`. The two can differ because `now` decides
+    /// which horizons have passed, so the caller may have set it earlier than the real time.
     pub fn date_horizons(&mut self, date: chronik_types::Millis) {
         self.rules.date = date;
     }
@@ -152,7 +152,7 @@ impl Cleaning {
         self.rules.keep_deletes_from = offset;
     }
 
-    /// Lets `rules` decide instead of the records' keys. To be called before the first step.
+    /// Lets `rules` decide which records to keep, instead of compacting by key. To be called before the first step.
     pub fn judge_by(&mut self, rules: Box<dyn ValueRules>) {
         self.rules.by_value = Some(rules);
     }

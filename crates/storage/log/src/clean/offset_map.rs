@@ -46,8 +46,8 @@ pub struct OffsetMap {
 }
 
 impl OffsetMap {
-    /// An empty map that takes as many keys as fit into `bytes_max`, filled up to `load_factor` (capped at 0.95). It
-    /// takes at least one key. `secret` must be random.
+    /// Creates an empty map that holds as many keys as fit into `bytes_max` at the given `load_factor` (capped at
+    /// 0.95), but at least one. `secret` is the key of the hash function, and must be random.
     pub fn new(bytes_max: usize, load_factor: f64, secret: u128) -> OffsetMap {
         let slots_max = (bytes_max / ENTRY_LEN) as f64;
         let len_max = ((slots_max * load_factor.clamp(0.0, 0.95)) as usize).max(1);
@@ -124,7 +124,7 @@ impl OffsetMap {
         Offset(self.slots[self.slot_of(hash)].offset)
     }
 
-    /// Ends the mapping. The caller must have put every committed record with a key, from `first` to
+    /// Ends the mapping. The caller must have added the key of every committed record from `first` to
     /// [`OffsetMap::latest`].
     pub(super) fn finish(&mut self, first: Offset) {
         self.first = Some(first);
@@ -133,7 +133,7 @@ impl OffsetMap {
         self.offsets.sort_unstable();
     }
 
-    /// Whether the map covers the offsets from `first` to `last`, and none of them is the last of its key.
+    /// Whether the map covers the offsets from `first` to `last`, and none of them is the latest offset of any key.
     pub(super) fn supersedes(&self, first: Offset, last: Offset) -> bool {
         if self.first.is_none_or(|mapped| first < mapped) || last > self.latest {
             return false;

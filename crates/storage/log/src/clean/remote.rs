@@ -21,7 +21,7 @@ pub struct RemoteCleaning {
     area: StagingArea,
     first_dirty: Offset,
     /// The search for aborted transactions in the local log, until it has run. A transaction with records in the remote
-    /// part may have its abort marker there.
+    /// part may have its abort marker in the local log.
     local: Option<AbortedSearch>,
     aborted: Vec<AbortedTxn>,
     transactions: Transactions,
@@ -103,7 +103,7 @@ impl RemoteCleaning {
         self.map.latest().next()
     }
 
-    /// Begins a group of input segments, of `size_bytes` together, that are compacted into one output.
+    /// Begins a group of input segments that are compacted into one output. `size_bytes` is their total size.
     pub fn begin_group(&mut self, size_bytes: u64) {
         self.upgrade.begin(size_bytes);
     }

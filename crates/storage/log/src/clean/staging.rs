@@ -79,7 +79,7 @@ pub struct Recalled {
 }
 
 impl StagingArea {
-    /// Begins a segment of `offsets` that will have about `size_bytes`. `nonce` makes the names of its files unique.
+    /// Begins a segment that covers `offsets` and is about `size_bytes` long. `nonce` makes its file names unique.
     ///
     /// # Errors
     /// `DiskFull` if that would leave too little room for appends; `Io`.
@@ -105,7 +105,7 @@ impl Staging {
     /// Takes the next bytes of `feed`, and appends its batches as they are.
     ///
     /// # Errors
-    /// `Corrupt` names the remote segment; `DiskFull`; `Io`.
+    /// `Corrupt` if the remote segment is damaged; `DiskFull` or `Io` if the scratch file cannot be written.
     pub fn copy(&mut self, feed: &mut Feed, bytes: &[u8]) -> Result<(), LogError> {
         feed.push(bytes, |entry| {
             self.output.push(entry);

@@ -16,7 +16,7 @@ pub(crate) struct Transactions {
     next: usize,
     ongoing_aborted: SortedMap<ProducerId, Ongoing>,
     ongoing_committed: SortedSet<ProducerId>,
-    /// Aborted transactions whose markers are kept: they belong into the new transaction index.
+    /// Aborted transactions whose markers are kept. They belong in the new transaction index.
     kept: Vec<AbortedTxn>,
 }
 
@@ -34,8 +34,8 @@ impl Transactions {
         Transactions { aborted, ..Transactions::default() }
     }
 
-    /// Creates the state for a scan that begins at `base`. It never sees the markers of transactions that ended before,
-    /// so those are left out, or they would stay open.
+    /// Creates the state for a scan that begins at `base`. Transactions that ended before `base` are left out: the scan
+    /// never sees their markers, so they would stay open.
     pub(super) fn ending_from(aborted: &[AbortedTxn], base: Offset) -> Transactions {
         Transactions::new(aborted.iter().filter(|txn| txn.last_offset >= base).copied().collect())
     }

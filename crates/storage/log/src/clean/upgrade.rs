@@ -3,8 +3,8 @@
 //!
 //! Kafka gives such a batch the leader epoch -1, which its own followers refuse. Here the batch gets the epoch of the
 //! batches before it, or else epoch 0. The same is done for a batch that Kafka has left with -1. Epoch 0 makes no
-//! follower or consumer truncate: asked for the end of an epoch below all that it knows, a leader answers with the
-//! start of its first epoch.
+//! follower or consumer truncate. That is because a leader that is asked for the end of an epoch older than any it
+//! knows answers with the start of its first epoch.
 
 use bytes::Bytes;
 use chronik_types::{LeaderEpoch, Offset};

@@ -1,4 +1,4 @@
-//! Searches in the indexes of remote segments, which are whole in memory. `base` is the segment's base offset.
+//! Searches the indexes of remote segments, which are held entirely in memory. `base` is the segment's base offset.
 
 use chronik_types::{Millis, Offset};
 

@@ -1,8 +1,8 @@
 //! Journal entries that a replay could not write, because the disk is full or a log's folder is obstructed.
 //!
 //! The journal's folder is renamed to `chronik-journal.N`, which needs no space. The node then starts with a new
-//! journal, so that an operator can delete topics to make room. Once the other entries are written, the folder is
-//! replaced by one with the remaining entries, or removed.
+//! journal, so that an operator can delete topics to make room. Once some logs' entries are written, the folder is
+//! replaced by one with the remaining entries, or removed if none remain.
 //!
 //! A log is not opened while such a folder has entries for it. Its segments therefore do not change, and the replay of
 //! those entries can be repeated at any time.
@@ -33,9 +33,9 @@ const LOG_OVERHEAD_BYTES: u64 = 3 * 4096;
 pub(crate) struct Deferred {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
-    /// The logs that have entries in the folders, each with the reason why it cannot be opened. Never held during I/O.
+    /// The logs that have deferred entries, each with the reason why it cannot be opened. Never locked during I/O.
     blocked: Mutex<SortedMap<Arc<str>, LogError>>,
-    /// Held while entries are written.
+    /// Locked while entries are written.
     state: Mutex<DeferredState>,
 }
 
@@ -86,8 +86,8 @@ impl Deferred {
         *state = DeferredState::default();
         for number in numbers(&*self.disk, &self.dir)? {
             let folder = folder_of(&self.dir, number);
-            // A missing file is not reported here. The logs' bounds cover these entries, so a log that lacks some is
-            // found to be damaged when it is opened.
+            // A missing file is not reported here. The logs' recorded bounds include these entries, so a log with
+            // missing entries is reported as damaged when it is opened.
             let (entries, order) = read_folder(&*self.disk, &folder, &|_| false, &mut Replayed::default())?;
             state.entries.extend(entries);
             state.folders.push((folder, order));

@@ -2,11 +2,11 @@
 //!
 //! All of them have the same frame: CRC-32C of the rest (4 bytes), generation (8), length of the content (4), content,
 //! zeros up to the next sector. A block never shares a sector with an earlier one, so a torn write cannot harm what was
-//! acknowledged. Frames of another generation than the header's are left over from an earlier use of the file.
+//! acknowledged. Frames whose generation differs from the header's are left over from an earlier use of the file.
 //!
-//! The end marker is an empty frame. It is written behind each block, and overwritten by the next one: reaching it
-//! proves that no block is missing. Each entry in a block has a frame of its own, without padding and with the
-//! complement of the generation, so that damage costs only the entries that it touches.
+//! The end marker is an empty frame. It is written after each block, and overwritten by the next block, so reaching it
+//! proves that no block is missing. Each entry in a block has a frame of its own, so that damage loses only the entries
+//! that it touches. An entry's frame has no padding, and holds the bitwise complement of the generation.
 
 use std::io::IoSlice;
 use std::iter::once;
@@ -71,7 +71,7 @@ impl Batches for Vec<Bytes> {
     }
 }
 
-/// A block in memory. It refers to its batches, so a sync round copies them only once, into the file.
+/// A block in memory. It holds references to its batches, so a sync round copies them only once, into the file.
 #[derive(Debug, Default)]
 pub(super) struct Block {
     /// All bytes but the batches.
@@ -182,12 +182,12 @@ impl Entry {
         self.batches.is_empty()
     }
 
-    /// The byte position behind the batches in the segment.
+    /// The byte position in the segment at which the batches end.
     pub(super) fn end_position(&self) -> usize {
         self.position as usize + self.batches.len()
     }
 
-    /// An upper bound on the bytes that [`Block::push`] appends for it.
+    /// An upper bound on the bytes that [`Block::push`] appends for this entry.
     pub(super) fn len_max(&self) -> usize {
         FRAME_LEN + FIELDS_LEN_MAX + self.log.len() + self.batches.len()
     }
@@ -250,7 +250,7 @@ pub(super) fn generation_at(file: &[u8], at: usize) -> Option<u64> {
     file.get(at + 4..)?.first_chunk().copied().map(u64::from_be_bytes)
 }
 
-/// The content of the frame at this position, if there is a whole one of this generation.
+/// Returns the content of the frame at `at`, if the frame is intact and of this generation.
 pub(super) fn frame_at(file: &Bytes, at: usize, generation: u64) -> Option<Bytes> {
     if generation_at(file, at)? != generation {
         return None;
@@ -260,7 +260,7 @@ pub(super) fn frame_at(file: &Bytes, at: usize, generation: u64) -> Option<Bytes
     is_whole.then(|| file.slice(at + FRAME_LEN..end))
 }
 
-/// As [`frame_at`], for a frame in which exactly one bit has flipped.
+/// Like [`frame_at`], but repairs a frame in which exactly one bit has flipped.
 pub(super) fn repaired_frame_at(file: &Bytes, at: usize, generation: u64) -> Option<Bytes> {
     if (generation_at(file, at)? ^ generation).count_ones() > 1 {
         return None;

@@ -41,7 +41,7 @@ struct Written {
     file: JournalFile,
     /// The block that was last written. It is kept so that its allocations can be reused.
     block: Block,
-    /// The position behind the last block in the file.
+    /// The position at which the last block in the file ends.
     end: usize,
     /// The file position up to which entries are durable, or the error of a failed write, which is never retried.
     durable: Result<usize, SyncError>,
@@ -203,8 +203,8 @@ impl Generation {
         {
             let written = &mut *self.written.lock();
             self.write(written, end)?;
-            // Check `end` and not `durable`. That also advances when the segments are synced instead, but a
-            // cancellation must be in the file.
+            // Check `written.end` and not `written.durable`. The latter also advances when the segments are synced
+            // instead of the journal, but a cancellation must be in the journal file.
             if written.end < end {
                 return Ok(false);
             }

@@ -1,11 +1,11 @@
 //! A journal whose files are on a device of their own (`chronik.journal.dir`).
 //!
 //! The log directory keeps its journal folder, so that Kafka still refuses to start after a crash. That folder then has
-//! one file, which names the folder of the journal's files. The name is random, so no other device or earlier run has a
-//! folder with it, and a replay needs no configuration.
+//! one file with the path of the folder that holds the journal's files, so a replay needs no configuration. That
+//! folder's name is random, so a folder on another device or from an earlier run cannot be mistaken for it.
 //!
-//! A copy of the log directory names the same folder, and its replay would remove the original's journal. To prevent
-//! this, the folder is locked while it is in use, and has a file that names the log directory that owns it.
+//! A copy of the log directory points to the same folder, and its replay would remove the original's journal. To
+//! prevent this, the folder is locked while it is in use, and has a file with the path of the owning log directory.
 
 use std::ffi::OsStr;
 use std::io;
@@ -52,8 +52,8 @@ impl Location {
 
     /// Finds and locks the files of the journal in `folder`.
     ///
-    /// Errors: `Unsupported` if they are on a device that is not there, or belong to another log directory. Going on
-    /// would give up acknowledged records.
+    /// Errors: `Unsupported` if they are on a device that is not mounted, or belong to another log directory.
+    /// Continuing without them would lose acknowledged records.
     pub(super) fn resolve(disk: &dyn Disk, folder: &Path) -> Result<Location, LogError> {
         let Some(path) = read_path(disk, &folder.join(NAME))? else {
             return Ok(Location::new(folder.to_owned()));

@@ -4,13 +4,13 @@
 //! After a crash the copies are written to the segments again ([`replay`]), or return to their write buffers
 //! ([`resume`]). Two files alternate: one is filled while the logs that the other covers are synced ([`policy`]).
 //!
-//! - If the journal lacks a file, space or descriptors, an append neither waits nor fails: the log syncs its own files.
+//! - If the journal has no file, space or descriptors, an append neither waits nor fails: the log syncs its own files.
 //! - Replay never restores stale data: a log's entries are cancelled before bytes that they cover are truncated,
 //!   replaced, renamed or removed ([`Journal::release`]).
 //! - Emptying a file does not overwrite its old records. So after a log has removed records, both files are soon
 //!   replaced by new ones.
-//! - While a full disk refuses a write buffer, the entries stay, and emptying the journal fails with `DiskFull`.
-//! - Entries that a replay cannot write are [`deferred`], and keep only their own logs closed.
+//! - While a write buffer cannot be flushed to a full disk, entries stay and emptying the journal fails (`DiskFull`).
+//! - Entries that a replay cannot write are [`deferred`]. Only their own logs cannot be opened meanwhile.
 //! - After a failure the journal is never emptied again, because it may hold the only good copy.
 //! - Loss of journal data is detected: [`LogBounds`] records which files must exist, and each file has an end marker.
 
@@ -59,16 +59,17 @@ pub(crate) use replay::{Resumption, replay};
 const FOLDER: &str = "chronik-journal";
 const FILES: [&str; 2] = ["0.journal", "1.journal"];
 
-/// A log with more bytes than this to sync syncs its own file: writing them twice would cost more than it saves
+/// A log with more unsynced bytes than this syncs its own file: writing them twice would cost more than it saves
 /// (docs/operate/durability.md has the measurement).
 pub(crate) const ENTRY_BYTES_MAX: usize = 56 << 10;
-/// A file is only made, grown or kept while the disk has this many times its size free.
+/// A journal file is only created, grown or kept while the free disk space is at least this many times its size.
 const ROOM_FACTOR: u64 = 8;
 
 /// The settings of a [`Journal`].
 #[derive(Clone, Debug)]
 pub struct JournalOptions {
-    /// `chronik.journal.bytes`: the most bytes in the journal's files, and again in write buffers. 0 disables both.
+    /// `chronik.journal.bytes`: the size limit of the journal's files, and separately of the write buffers. 0 disables
+    /// both.
     pub bytes_max: usize,
     /// `chronik.journal.dir`: where the journal's files are, if not in the log directory.
     pub dir: Option<PathBuf>,
@@ -115,8 +116,8 @@ struct JournalState {
     has_refused: bool,
     /// The file length in bytes that the free disk space allows, or 0 once the journal is closed.
     room: usize,
-    /// Whether a caller has taken on running [`Journal::maintain`], so that no second one is asked to. It stays set
-    /// after a failed step, until the next tick's steps have run.
+    /// Whether a caller has been told to run [`Journal::maintain`], so that no second caller is told the same. It stays
+    /// set after a failed step, until the next tick's steps have run.
     is_claimed: bool,
     /// Whether a file has been emptied, or was found empty when that was due, since [`Journal::take_was_emptied`].
     was_emptied: bool,
@@ -212,10 +213,10 @@ impl Journal {
         Arc::new(journal)
     }
 
-    /// Checks that the file which takes entries still has its name: writes to a removed file succeed. Blocks.
+    /// Checks that the current file still exists. Writes cannot reveal this: they succeed on a removed file. Blocks.
     ///
     /// # Errors
-    /// `Io` if it does not.
+    /// `Io` if the file is gone.
     pub fn check_file(&self) -> Result<(), LogError> {
         let current = || self.state.lock().current.clone();
         let Some(checked) = current() else { return Ok(()) };
@@ -278,7 +279,7 @@ impl Journal {
         self.buffers().flush_new(count).map_err(|error| self.unflushed(error))
     }
 
-    /// Returns an error for each log whose folder could not be created since the last call. The journal has given up
+    /// Returns an error for each log whose folder could not be created since the last call. The journal has discarded
     /// the batches of those logs, so they must be closed.
     pub fn take_obstructions(&self) -> Vec<LogError> {
         self.buffers().take_obstructions()
@@ -306,7 +307,7 @@ impl Journal {
     }
 
     /// Advances the journal's timers, and measures the free disk space. Call this once every [`Journal::TICK`]. Returns
-    /// true if the caller must go on with [`Journal::maintain`]. Blocks.
+    /// true if the caller must then run [`Journal::maintain`]. Blocks.
     #[must_use]
     pub fn tick(&self) -> bool {
         self.buffers().set_policy(&self.syncer.policy_source.policy());
@@ -329,7 +330,7 @@ impl Journal {
         std::mem::take(&mut self.state.lock().was_emptied)
     }
 
-    /// Syncs all covered logs, and goes on with an empty file if the disk has room for one. Blocks.
+    /// Syncs all covered logs, and switches to an empty file if the disk has room for one. Blocks.
     ///
     /// # Errors
     /// As [`Journal::maintain`].

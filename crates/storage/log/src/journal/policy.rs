@@ -15,7 +15,7 @@ pub(super) const RENEWAL_DELAY: Duration = Duration::from_secs(20);
 /// before the switch.
 const FULL_PERCENT: usize = 75;
 
-/// The state of a journal, as far as [`next_step`] depends on it.
+/// The part of a journal's state that [`next_step`] depends on.
 #[derive(Clone, Copy, Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(super) struct Observed {
@@ -40,7 +40,7 @@ pub(super) struct Observed {
     pub(super) has_large_logs: bool,
     /// Whether [`RENEWAL_DELAY`] has passed since a log removed records.
     pub(super) is_renewal_due: bool,
-    /// Some logs have batches and no files.
+    /// Some logs have batches in write buffers, but their files have not been created yet.
     pub(super) has_uncreated: bool,
 }
 

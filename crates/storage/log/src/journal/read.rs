@@ -1,7 +1,7 @@
 //! Reads the entries of one journal file after a crash, and reports whether any may be missing.
 //!
-//! A file is complete if its blocks follow each other up to the end marker. One flipped bit in a block is repaired; of
-//! a block with worse damage, the entries that it does not touch are kept. A bad last block is most likely a torn
+//! A file is complete if its blocks follow each other up to the end marker. One flipped bit in a block is repaired. If
+//! a block has worse damage, its intact entries are kept. A bad last block is most likely a torn
 //! write, which was never acknowledged. That cannot be proved, so the file does not count as complete.
 
 use std::path::Path;
@@ -107,7 +107,7 @@ pub(super) fn parse(file: &Bytes, path: &Path, report: &mut Replayed) -> Result<
     }
 }
 
-/// Adds every whole entry in `bytes`, skipping what lies between them. Returns the position behind the last one.
+/// Adds every intact entry in `bytes`, skipping what lies between them. Returns the end position of the last one.
 fn collect_entries(bytes: &Bytes, generation: u64, entries: &mut Vec<Entry>) -> usize {
     let mut at = 0;
     let mut end = 0;

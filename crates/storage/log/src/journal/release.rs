@@ -1,8 +1,8 @@
-//! Takes single logs out of the journal, at a cost that does not depend on how many other logs it covers.
+//! Takes individual logs out of the journal, at a cost that does not depend on how many other logs it covers.
 //!
 //! The logs' files are synced, and then a *cancellation* is committed for each: an entry that makes a replay skip the
-//! log's earlier entries. If the journal cannot take one, or if it would also cancel an entry that the log has added
-//! since the sync, the journal is emptied instead.
+//! log's earlier entries. If a cancellation does not fit into the journal, or would also cancel an entry that the log
+//! has added since the sync, the journal is emptied instead.
 
 use std::io;
 use std::sync::Arc;

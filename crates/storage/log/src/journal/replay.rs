@@ -7,7 +7,7 @@
 //! cover them, so that a log with a hole is reported as damaged instead of being silently truncated. Since a
 //! cancellation may be missing too, entries are then skipped if the log's files or later entries contradict them.
 //!
-//! Three tables decide a replay, in this order: [`LastRun::of`], [`Method::of`] and [`Outcome::of`].
+//! Three decision tables control a replay, in this order: [`LastRun::of`], [`Method::of`] and [`Outcome::of`].
 
 use std::ops::RangeInclusive;
 use std::path::Path;
@@ -40,7 +40,7 @@ enum LastRun {
     NoJournal,
     /// The run ended without closing its journal.
     Crashed,
-    /// As `Crashed`, and then Kafka refused the directory and wrote a clean shutdown marker, which is false.
+    /// The run crashed. Kafka then refused the directory, but wrote a clean shutdown marker that must not be trusted.
     RefusedByKafka,
 }
 
@@ -67,8 +67,8 @@ enum Method {
     Resume,
     /// All entries are written to their segments.
     Rewrite,
-    /// Entries may be missing. The others are written unless the logs contradict them, and the directory no longer
-    /// counts as lossless.
+    /// Entries may be missing. Those that were read are written unless the logs contradict them, and the directory no
+    /// longer counts as lossless.
     Salvage,
 }
 

@@ -79,7 +79,7 @@ impl Journal {
             let segment = SegmentFiles::new(&Arc::<Path>::from(self.dir.join(&*entry.log)), entry.segment);
             // The files of a new log may not be durable, so the flush creates them again.
             let missing = entry.is_first.then_some(entry.topic_id);
-            // A copy, so that the buffer does not keep the whole journal in memory.
+            // Copy the batches, so that the buffer does not keep the whole journal in memory.
             let batches = Bytes::copy_from_slice(&entry.batches);
             let buffer: Arc<dyn File> =
                 self.buffers().begin(&entry.log, &segment, entry.position, missing, Some(batches));

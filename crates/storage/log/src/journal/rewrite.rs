@@ -128,7 +128,7 @@ fn by_log(entries: impl Iterator<Item = Entry>) -> ByLog {
                 && (last.segment, last.end_position()) <= (entry.segment, entry.position as usize)
         };
         if !earlier.last().is_none_or(follows) {
-            // The log was truncated or replaced, and damage has cost the cancellation.
+            // The log was truncated or replaced, but the cancellation was lost because the journal is damaged.
             earlier.clear();
         }
         earlier.push(entry);
@@ -137,9 +137,9 @@ fn by_log(entries: impl Iterator<Item = Entry>) -> ByLog {
     logs
 }
 
-/// Removes the entries that the log's files show to be stale, in case their cancellation was lost. These are entries of
-/// another topic id than the folder's, and runs of adjacent entries in whose place the segment has a different, intact
-/// batch.
+/// Removes the entries that the log's files show to be stale, in case their cancellation was lost. An entry is stale if
+/// its topic id differs from the folder's. A run of adjacent entries is stale if the segment has a different, intact
+/// batch in its place.
 fn drop_contradicted(disk: &dyn Disk, dir: &Path, entries: &mut Vec<Entry>) -> io::Result<()> {
     let metadata = unless_missing(read_file(disk, &dir.join(partition_metadata::NAME)))?.unwrap_or_default();
     let topic_id = partition_metadata::parse(&String::from_utf8_lossy(&metadata)).ok();

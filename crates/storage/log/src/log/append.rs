@@ -16,9 +16,9 @@ use chronik_records::batch::{EndTxnMarker, Entry, Header, Origin, TimestampType,
 /// The result of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Appended {
-    /// Offset of the first record. For a duplicate: of the original.
+    /// The offset of the first record. For a duplicate, this is the offset in the original batch.
     pub first_offset: Offset,
-    /// Offset of the last record. For a duplicate: of the original.
+    /// The offset of the last record. For a duplicate, this is the offset in the original batch.
     pub last_offset: Offset,
     /// The time given to the records if the batch is `LogAppendTime`, else -1. For a duplicate: the original's
     /// timestamp.
@@ -41,7 +41,7 @@ pub(super) struct Extent {
     pub(super) size: usize,
 }
 
-/// A batch or old message from the leader, and its header or description.
+/// A batch or a message of format 0 or 1 from the leader, with its batch header (synthesized for a message).
 type Fetched<'a> = (Header<'a>, Entry<'a>);
 
 impl Log {

@@ -47,8 +47,8 @@ impl Log {
         self.checkpoint.keeps_bare && self.is_bare()
     }
 
-    /// Loads a bare folder into this log, which has no segments yet. Returns false unless the segment is small, intact
-    /// and known to be durable. In that case this log must be dropped, and the folder recovered like any other.
+    /// Loads a bare folder into this log, which has no segments yet. Returns whether the segment is small, intact and
+    /// known to be durable. If it is not, this log must be dropped, and the folder recovered like any other.
     pub(super) fn read_bare(&mut self, open: &Open, recovery: &mut Recovery) -> Result<bool, LogError> {
         let path = Kind::Log.path(&self.dir, Offset::ZERO);
         let Ok(file) = self.files.disk().open(&path, Mode::Read) else { return Ok(false) };
@@ -149,8 +149,8 @@ impl Log {
         })
     }
 
-    /// Gives a log without segments the state in a summary, without I/O. Reads verify the batches, as in any other log.
-    /// If this returns `None`, the log must be dropped.
+    /// Restores the state of a log without segments from a summary, without I/O. The batches are verified when they are
+    /// read, as in any other log. If this returns `None`, the log must be dropped.
     pub(super) fn restore(&mut self, summary: &Summary, open: &Open) -> Option<()> {
         let size = u32::try_from(summary.stamps().segment.len).ok()?;
         let mut segment = Segment::new(&self.dir, Offset::ZERO, size, open.now);

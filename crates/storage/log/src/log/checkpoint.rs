@@ -27,8 +27,8 @@ pub(super) const EPOCHS: &str = "leader-epoch-checkpoint";
 /// interval grows with the number of producers.
 const SNAPSHOT_INTERVAL: RangeInclusive<usize> = 256 << 10..=32 << 20;
 const SNAPSHOT_INTERVAL_PER_PRODUCER: usize = 4 << 10;
-/// The suffix of the new version of a *small file*: the leader epochs or the transaction index checksums. It differs
-/// from the suffix that a truncation uses, which may write the epochs concurrently.
+/// The suffix of the new version of a *small file*: the leader epochs or the transaction index checksums. A truncation
+/// may write the epochs concurrently, so it uses a different suffix.
 const TEMPORARY: &str = ".checkpoint.tmp";
 /// The suffix used instead of [`TEMPORARY`] when more than [`WITHOUT_SPARES_MAX`] logs are checkpointed together. The
 /// old version then takes this name and is overwritten next time, because freeing a block for each log takes minutes on
@@ -41,7 +41,7 @@ type Work<'a> = dyn Fn(&CheckpointJob) -> Result<(), Failure> + Sync + 'a;
 #[derive(Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(super) struct CheckpointState {
-    /// Whether the folder may hold an index, a snapshot or the epochs, so that the log is not bare.
+    /// Whether the folder may hold an index, a snapshot or the epochs. A log with none of these files is *bare*.
     pub(super) has_files: bool,
     /// See [`Log::keep_bare`].
     pub(super) keeps_bare: bool,
@@ -98,7 +98,7 @@ pub struct CheckpointJob {
     recovery_point: Offset,
     /// The log's generation when the job was created.
     generation: u64,
-    /// Whether [`CheckpointJob::write_back`] was called. `failure` is its error.
+    /// Whether [`CheckpointJob::write_back`] was called. If that call failed, `failure` holds the error.
     is_paced: bool,
     failure: Option<Failure>,
 }
@@ -132,7 +132,7 @@ impl CheckpointJob {
     }
 
     /// Runs each job like [`CheckpointJob::run`], but with two syncs of the whole file system where that is cheaper:
-    /// one for the indexes and the new small files, and one after those have replaced the old ones.
+    /// one for the indexes and the new small files, and one after the new small files have replaced the old versions.
     pub fn run_together(jobs: Vec<CheckpointJob>, whole: Option<&dyn FileSystem>) -> Vec<Checkpointed> {
         let Some(disk) = jobs.first().map(|job| Arc::clone(&job.disk)) else { return Vec::new() };
         let suffix = if jobs.len() > WITHOUT_SPARES_MAX { SPARE } else { TEMPORARY };
@@ -190,7 +190,8 @@ impl CheckpointJob {
         write(txn_checksums::NAME, &txn_checksums::format(checksums)).map_err(Failure::of)
     }
 
-    /// Passes the indexes and snapshots to the device, so that their syncs are short. Blocks. The job reports any error.
+    /// Writes the dirty pages of the indexes and snapshots to the device, so that the later syncs are short. Blocks.
+    /// Any error is reported when the job runs.
     pub fn write_back(&mut self) {
         self.is_paced = true;
         self.failure = self.for_derived_files(|file| file.write_back()).err();
@@ -237,8 +238,8 @@ impl Log {
 
     /// Writes the active segment's buffered index entries, and returns a job that makes them and the epochs durable.
     /// Returns `None` if nothing has changed. Call it periodically (`log.flush.offset.checkpoint.interval.ms`) and
-    /// after a roll, one job at a time; then write [`Log::recovery_point`] of all logs
-    /// ([`crate::LogDir::write_checkpoint`]).
+    /// after a roll, and run one job at a time. Afterwards, save every log's [`Log::recovery_point`] with
+    /// [`crate::LogDir::write_checkpoint`].
     ///
     /// # Errors
     /// The log is poisoned, or an index or a producer snapshot cannot be written.

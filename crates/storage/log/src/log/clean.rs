@@ -2,8 +2,8 @@
 //! `UnifiedLog.replaceSegments`).
 //!
 //! The swap uses only renames, in a crash-safe order: `.cleaned` to `.swap`, the originals to `.deleted`, `.swap` to
-//! the final names. Opening the log completes a swap that reached `.swap` and discards any other. Reads that were
-//! planned on the originals keep those files open.
+//! the final names. Opening the log completes a swap that reached `.swap` and discards a swap that did not. Reads that
+//! were planned on the originals keep the original files open.
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -164,8 +164,8 @@ impl Log {
         })
     }
 
-    /// Creates a pass that compacts the remote part below `dirty.end`, which must not be above the last stable offset.
-    /// Tombstones and markers stay `delay_ms` longer than otherwise. Does no I/O.
+    /// Creates a job that compacts the remote segments below `dirty.end`, which must not exceed the last stable offset.
+    /// Tombstones and markers are kept for `delete.retention.ms` plus `delay_ms`. Does no I/O.
     pub fn begin_remote_cleaning(
         &self,
         dirty: Range<Offset>,

@@ -12,8 +12,8 @@ use crate::error::LogError;
 type Closing = Result<Log, LogError>;
 
 impl Log {
-    /// Closes the log cleanly: syncs all data and, unless it stays bare ([`Log::keep_bare`]), writes the indexes, the
-    /// epochs and a producer snapshot. Returns the recovery point, which is then the end offset. Blocks.
+    /// Closes the log cleanly: syncs all data, and writes the indexes, the epochs and a producer snapshot. Returns the
+    /// recovery point, which is the end offset. A bare log ([`Log::keep_bare`]) only syncs, and returns 0. Blocks.
     ///
     /// # Errors
     /// The log is poisoned, or its files cannot be written or synced.
@@ -69,7 +69,7 @@ impl Log {
     }
 
     fn last_checkpoint(&mut self) -> Result<Option<CheckpointJob>, LogError> {
-        // An in-memory time index lacks its final entry for the largest timestamp, even after a checkpoint.
+        // Even after a checkpoint, an in-memory time index still needs its final entry, for the largest timestamp.
         let unsealed = self.segments.iter().any(|segment| segment.memory_index.is_some());
         let behind = self.checkpoint.recovery_point < self.end;
         if self.segments.is_empty() || self.stays_bare() || !(self.checkpoint.changed || behind || unsealed) {
@@ -77,8 +77,8 @@ impl Log {
         }
         self.seal_rest()?;
         self.write_indexes(true)?;
-        // Keep the existing snapshot of a tiered log without local batches. It is current, and if a crash tore a new
-        // one, that could not be rebuilt.
+        // A tiered log without local batches keeps its existing snapshot, which is up to date. If a crash tore a
+        // rewritten snapshot, there would be no batches to rebuild it from.
         if !self.is_tiered() || self.size_bytes() > 0 {
             self.write_snapshot(self.end)?;
         }

@@ -153,7 +153,7 @@ impl Log {
         let segment = self.describe(at)?;
         let entries = self.epochs.entries();
         let entries = &entries[..entries.partition_point(|(_, start)| *start < segment.end)];
-        // The log has forgotten the epochs below its start, so look up the first epoch there.
+        // The log keeps no epochs below the log start offset, so do not look up the first epoch below that offset.
         let known_from = segment.start.max(self.start);
         let first = (self.epochs.epoch_at(known_from).unwrap_or(LeaderEpoch::NONE), segment.start);
         let later = entries.iter().filter(|(_, start)| *start > known_from).copied();
@@ -234,7 +234,7 @@ impl SegmentExport {
         self.aborted.is_none()
     }
 
-    /// The producers whose transaction is open at the segment's end and was aborted later. Blocks.
+    /// Returns the producers whose transaction is open at the segment's end and was aborted later. Blocks.
     ///
     /// # Errors
     /// A transaction index cannot be read.
@@ -261,7 +261,7 @@ impl SegmentExport {
     }
 
     /// Verifies the batches and returns the indexes. The producer snapshot is empty if its file is missing or damaged
-    /// ([`Log::rebuild_snapshot`]). Blocks. The result means nothing if the export is stale afterwards.
+    /// ([`Log::rebuild_snapshot`]). Blocks. Discard the result if the export is stale afterwards.
     ///
     /// # Errors
     /// `InvalidData` if the segment is damaged; I/O errors.

@@ -34,7 +34,7 @@ impl Flush {
         self.sync().context("sync", &self.dir)
     }
 
-    /// Runs each like [`Flush::run`], but with a single sync of the whole file system where that is cheaper.
+    /// Runs each flush like [`Flush::run`], but with a single sync of the whole file system where that is cheaper.
     pub fn run_together(flushes: &[&Flush], whole: Option<&dyn FileSystem>) -> Vec<Result<(), LogError>> {
         let Some(first) = flushes.first() else { return Vec::new() };
         let results =

@@ -1,8 +1,8 @@
 //! `in-sync-checkpoint`, a file in the folder of a compacted log. It records a time at which the replica was in sync,
 //! and so cannot have missed a tombstone.
 //!
-//! Kafka ignores the file. It is never synced, because an older version is still true, and a missing or damaged one
-//! counts as no record. The file also names an offset, and is ignored if the log has been truncated below that.
+//! Kafka ignores the file. The file is never synced, because an older version is still true, and a missing or damaged
+//! file is ignored. The file also holds an offset, and is ignored if the log has been truncated below that offset.
 
 use std::io::IoSlice;
 
@@ -32,7 +32,7 @@ impl Log {
     /// Whether the log was in sync less than `delete.retention.ms` ago, so that its leader still has the tombstones and
     /// markers after its end. If the setting has changed since, the lower value counts. Blocks.
     pub fn was_recently_in_sync(&self, now: Millis) -> bool {
-        // A file that cannot be read proves nothing, and the next append reports a disk that has failed.
+        // Treat an unreadable file as missing. If the disk has failed, the next append reports the failure.
         let Ok(Some(text)) = read_text(&self.files, &self.dir.join(NAME)) else { return false };
         let numbers: Result<Vec<i64>, _> = text.split_whitespace().map(str::parse).collect();
         let Ok(&[offset, at, retention_ms]) = numbers.as_deref() else { return false };

@@ -1,8 +1,8 @@
 //! Lends batches to a response as a range of their file, so that a socket can send them from the page cache.
 //!
 //! A socket refers to the file's pages until the client has received them, so **lent bytes must never change**. Only
-//! committed batches are lent, and only an unclean election truncates those. If a response or a socket still refers to
-//! them then, the truncation works on a copy of the file ([`Log::detach_lent_bytes`]).
+//! committed batches are lent, so only an unclean election can truncate lent bytes. If a response or a socket still
+//! refers to the bytes at that point, the truncation works on a copy of the file ([`Log::detach_lent_bytes`]).
 //!
 //! Bytes that are [known to be intact](crate::segment::Readers) are lent after reading their headers alone.
 
@@ -59,8 +59,8 @@ impl ReadSlice {
     /// Returns the batches that [`ReadSlice::load`] would, without reading their records. Blocks unless
     /// [`ReadSlice::is_cached`].
     ///
-    /// Returns `None` if they must be loaded instead: they are few, buffered, not cached, not known to be intact, or not all
-    /// below the offset `committed`; or there is an error, which loading reports.
+    /// Returns `None` if the batches must be loaded instead, because they are too small, buffered, uncached, unverified
+    /// or not all below the offset `committed`. Also returns `None` on an error, which the load then reports.
     pub fn lend(&self, committed: Offset) -> Option<LentBatches> {
         let plan = self.plan.as_ref().filter(|plan| plan.from < committed)?;
         (self.size_hint() >= LENT_BYTES_MIN).then(|| plan.lend(committed))?
@@ -129,8 +129,8 @@ impl Log {
         let path = segment.path(Kind::Log);
         let log = segment.log(&files).context("open", &path)?;
         log.sync_data().context("sync", &path)?;
-        // Only the last page is changed in place. Later pages are merely detached from the file, so it is enough if
-        // this one can be evicted.
+        // Only the page at the new end is changed in place; later pages are merely detached from the file. So no copy
+        // is needed if that page can be evicted from the page cache.
         if !loans.is_outstanding() && log.evict(size.into()) {
             return Ok(());
         }
@@ -147,7 +147,7 @@ impl Log {
                 files.disk().sync_dir(&self.dir).context("sync", &self.dir)?;
             }
             Err(error) if is_full(&error) => {
-                // The truncation frees space, so it must go on without the copy. Revoking the loans closes the
+                // The truncation frees space, so it must proceed without the copy. Revoking the loans closes the
                 // connections whose responses are still unsent.
                 loans.revoke();
                 // If the removal fails, the file is deleted when the log is next opened.

@@ -57,7 +57,7 @@ pub struct Lookup {
     query: TimestampQuery,
     known: Option<Located>,
     segments: Vec<Candidate>,
-    /// The most that one batch may decompress to.
+    /// The maximum decompressed size of one batch, in bytes.
     bytes_max: usize,
 }
 
@@ -75,10 +75,10 @@ impl Lookup {
     /// The most memory that [`Lookup::run`] takes for a batch's records.
     pub const BYTES_MAX: usize = DECOMPRESSED_MAX;
 
-    /// Like [`Lookup::run`], but with a lower limit on the records of a batch.
+    /// Like [`Lookup::run`], but limits the decompressed size of a batch to `bytes_max`.
     ///
     /// # Errors
-    /// Also `Corrupt` for a batch beyond that limit.
+    /// As [`Lookup::run`], and `Corrupt` if a batch exceeds the limit.
     pub fn run_within(&mut self, bytes_max: usize) -> Result<Option<Located>, LogError> {
         self.bytes_max = bytes_max;
         let found = self.run();
@@ -125,7 +125,7 @@ impl Lookup {
         if found.is_none_or(|found| found.offset >= self.start) {
             return Ok(found);
         }
-        // The record found lies below the log start offset. The indexes cannot tell the largest timestamp after that
+        // The record found lies below the log start offset. The indexes do not give the largest timestamp after that
         // offset, so scan the first segment.
         let mut max = Millis::NONE;
         for segment in &self.segments {

@@ -3,8 +3,8 @@
 //! Invariants, between calls:
 //! - `start <= end` and `recovery point <= durable <= end`. The start can be above the durable offset, since records
 //!   can be deleted before they are synced.
-//! - Offsets below `end` are in the segments, densely apart from what compaction removed, in files whose names are
-//!   their base offsets. Only a tiered log may start before its first segment ([`tiered`]).
+//! - The segments hold every offset from `start` to `end`, except offsets that compaction removed. Segment files are
+//!   named after their base offsets. Only a tiered log may start before its first segment ([`tiered`]).
 //! - Segments rise in base offset and do not overlap; only the last one, the active one, is written to.
 //! - Epochs, producers and indexes describe exactly the batches below `end`.
 //! - A directory and files are made at the first append or full truncation, not before. An idle log holds no file open
@@ -168,7 +168,7 @@ impl Log {
         self.sync.durable
     }
 
-    /// Whether a sync is due because of a segment that is no longer active. Until that sync, the segment is not
+    /// Whether a segment that is no longer active still needs a sync. Until that sync, the segment is not
     /// compacted, and its file stays open, so deleting it would free no space.
     pub fn has_unsynced_roll(&self) -> bool {
         self.sync.holds_former_file()
@@ -212,7 +212,7 @@ impl Log {
     }
 
     /// Records that the checkpoint files may hold entries of another log with this name. Call this on a log that was
-    /// opened without a folder; its folder then gets the marker that makes recovery ignore those entries.
+    /// opened without a folder. The new folder then gets a marker file that makes recovery ignore the stale entries.
     pub fn distrust_checkpoints(&mut self) {
         assert!(self.segments.is_empty(), "only a log without files can be new");
         self.unlisted = true;
@@ -249,8 +249,8 @@ impl Log {
         self.epochs.epoch_at(offset)
     }
 
-    /// Where an epoch ends (OffsetForLeaderEpoch; `LeaderEpochFileCache.endOffsetFor`): the largest known epoch not
-    /// above `epoch` and the offset after its last record. `None`: the log cannot know (-1, -1 on the wire).
+    /// Returns the largest known epoch not above `epoch`, and the offset after its last record (OffsetForLeaderEpoch;
+    /// `LeaderEpochFileCache.endOffsetFor`). Returns `None` if the end offset is unknown (-1, -1 on the wire).
     pub fn end_offset_for_epoch(&self, epoch: LeaderEpoch) -> Option<EpochEnd> {
         self.epochs.end_offset(epoch, self.end)
     }
@@ -265,12 +265,12 @@ impl Log {
         self.epochs_unwritten |= self.epochs.truncate_from_end(self.end);
     }
 
-    /// The first offset that a reader of committed records may not see yet: the start of the earliest transaction that
-    /// is open, or whose marker is not below the high watermark; else the high watermark. Never below the log start
-    /// offset.
+    /// Returns the last stable offset: the start of the earliest unstable transaction, or the high watermark if there
+    /// is none. A transaction is unstable until its marker is below the high watermark. The result is never below the
+    /// log start offset.
     pub fn last_stable_offset(&mut self, high_watermark: Offset) -> Offset {
-        // Keep the completed transactions that compaction may still ask about. It passes the durable offset, which may
-        // be below the high watermark, and cleans only closed segments.
+        // Compaction calls this method with the durable offset, which may be below the high watermark. So keep the
+        // completed transactions that begin in a closed segment and whose marker is not yet durable.
         let stable = self.producers.last_stable_offset(high_watermark, |first, marker| {
             marker >= self.sync.durable && self.segments.last().is_some_and(|active| first < active.base())
         });
@@ -284,7 +284,7 @@ impl Log {
         self.producers.has_unstable()
     }
 
-    /// Whether the producer has a transaction open here, in this epoch.
+    /// Whether the producer has an open transaction in this log with the given epoch.
     pub fn has_transaction(&self, producer: ProducerId, epoch: ProducerEpoch) -> bool {
         self.producers.has_transaction(producer, epoch)
     }

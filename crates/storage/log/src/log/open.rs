@@ -37,7 +37,8 @@ pub enum Folder {
     Unknown,
     /// There is no folder.
     Missing,
-    /// [`crate::LogDir::scan`] found a bare log with the right topic id, and the folder has not been used since.
+    /// [`crate::LogDir::scan`] found a bare log (one without index, snapshot or epoch files) with the right topic id,
+    /// and the folder has not been used since.
     Bare,
     /// Like [`Folder::Bare`], and unchanged since this summary was made.
     Summarized(Summary),
@@ -233,7 +234,7 @@ impl Log {
         let swapped = |name: &str| entries.iter().any(|entry| entry.name == format!("{name}{SWAP}"));
         self.unlisted = entries.iter().any(|entry| entry.name == UNLISTED);
         for entry in entries.iter().filter(|entry| !entry.is_dir) {
-            // The `.log` file is renamed to `.swap` first. Once it is, its `.cleaned` indexes are complete too.
+            // The `.log` file is renamed to `.swap` first. If that has happened, its `.cleaned` indexes are complete.
             let is_finished = |name: &str| match Kind::parse(name) {
                 Some((kind, base)) => kind != Kind::Log && swapped(&Kind::Log.name(base)),
                 None => false,
@@ -443,8 +444,8 @@ impl Log {
                 self.remove_if_there(&name)?;
             }
         }
-        // An older snapshot is still valid if it reappears after a crash. One beyond the end would describe different
-        // batches, so its removal must be durable.
+        // An older snapshot is still valid if it reappears after a crash. A snapshot beyond the log end would describe
+        // different batches, so its removal must be durable.
         if is_any_ahead {
             self.files.disk().sync_dir(&self.dir).context("sync", &self.dir)?;
         }

@@ -1,4 +1,4 @@
-//! Opens many logs at once, as a start does: in parallel, and with one sync for all that recovery has written.
+//! Opens many logs at broker startup: in parallel, and with a single sync for everything that recovery has written.
 
 use std::sync::Arc;
 
@@ -35,8 +35,8 @@ impl Log {
         let begin = |(open, folder)| Log::begin_open(files, open, folder).map(Box::new);
         let opening = map_parallel(&**files.disk(), logs, begin);
         let flushes: Vec<&Flush> = opening.iter().flatten().filter_map(|one| one.flush.as_deref()).collect();
-        // Count the logs whose sync recovery has deferred. A sync of the file system covers them too, and lets them use
-        // the journal at once.
+        // Count the logs for which recovery deferred a sync. A sync of the file system covers these logs too, and lets
+        // them use the journal at once.
         let deferred = opening.iter().flatten().filter(|one| one.log.sync.needs_files()).count();
         let mut singly = None;
         let mut each = || singly = Some(Flush::run_together(&flushes, None));

@@ -68,7 +68,7 @@ pub struct Recovery {
     pub cuts: Vec<TruncatedTail>,
     /// Damage that was repaired or bridged.
     pub repairs: Vec<Repairs>,
-    /// Files that are marked as deleted, for the caller to remove when it has time. Otherwise the next open does.
+    /// Files that are marked as deleted, for the caller to remove when it has time. The next open removes any leftover.
     pub leftovers: Vec<PathBuf>,
 }
 

@@ -1,7 +1,7 @@
-//! Puts a segment that was recalled from remote storage in front of the local log, which lowers its local start.
+//! Prepends a segment that was recalled (downloaded) from remote storage, lowering the log's local start offset.
 //!
-//! The indexes get their names first and the `.log` file last, each durably. After a crash the log therefore has the
-//! whole segment, or indexes without a `.log` file, which opening removes.
+//! The indexes are renamed into place first and the `.log` file last, with a sync after each step. After a crash the
+//! log therefore has either the whole segment or only its indexes, which are removed when the log is opened.
 
 use std::sync::Arc;
 
@@ -25,8 +25,8 @@ impl Log {
         self.segments.first().map(Segment::base).filter(|first| self.start < *first)
     }
 
-    /// Makes `recalled` the first segment, durably. Blocks. Returns false, with nothing changed, if the segment does
-    /// not fit there now.
+    /// Durably makes `recalled` the first segment. Blocks. Returns false, without adding the segment, if the log has
+    /// changed since the segment was staged or a checkpoint must run first.
     ///
     /// # Errors
     /// `DiskFull`; `Io`, after which the log may be poisoned.

@@ -1,6 +1,6 @@
 //! The read path. A read is planned under the log's lock without I/O, and loaded outside of it.
 //!
-//! The plan knows the exact position of recently appended batches and of those where another reader stopped. Otherwise
+//! The plan knows the exact position if the batch was appended recently or an earlier read stopped at it. Otherwise
 //! [`ReadSlice::load`] looks up a start position in the index and scans batch headers from there.
 //!
 //! Batches are not cached here. The newest come from the write buffer if the log has one, and all others from the file.
@@ -134,7 +134,7 @@ impl Plan {
         };
         // Report true if the file cannot be opened: loading it then fails at once, and reports the error.
         let Ok(log) = self.segment.log(&self.files) else { return true };
-        // If compaction has left nothing more of this segment, the next one is read, which counts as not cached.
+        // If this segment has no more batches after compaction, the next segment is read. Report that as not cached.
         let is_cached = position < self.end
             && log.is_cached(position.into(), self.reach(self.start, self.end - position));
         if !is_cached && self.is_recent() {
@@ -149,7 +149,7 @@ impl Plan {
         matches!(self.start, Start::Recent(_))
     }
 
-    /// Returns how many of the `left` bytes from the start position on the read may touch.
+    /// Returns how many bytes the read may touch, given that the segment has `left` bytes after the start position.
     fn reach(&self, start: Start, left: u32) -> usize {
         let beyond = match start {
             Start::Recent(_) => 0,
@@ -267,9 +267,9 @@ impl Plan {
         }
     }
 
-    /// Whether this read's end position and verified range are recorded in `segment`. A read of recent batches needs no
-    /// record. A read that continues in the next segment gets none, because the plan lacks that segment's truncation
-    /// count.
+    /// Whether this read's end position and verified range are saved in `segment`. A read of recent batches does not
+    /// need to save them. A read that continues in the next segment cannot, because the plan does not have that
+    /// segment's truncation count.
     fn is_remembered_in(&self, segment: &SegmentFiles) -> bool {
         !self.is_recent() && segment.base() == self.segment.base()
     }
@@ -375,11 +375,11 @@ fn misplaced(position: u32, found: Offset, wanted: Offset) -> io::Error {
 }
 
 impl Log {
-    /// Finds the batches from the one that holds `from` up to `upper` (the high watermark, the last stable offset, or
-    /// the end for a follower), at most `max_bytes`; with `at_least_one` the first batch is read even if it is larger.
-    /// Reading stops at the end of a segment: ask again for the rest.
+    /// Plans a read of at most `max_bytes`, from the batch that holds `from` up to `upper`. Does no I/O.
     ///
-    /// No data is read.
+    /// `upper` is the high watermark, the last stable offset or, for a follower, the log end offset. With
+    /// `at_least_one`, the first batch is read even if it exceeds `max_bytes`. A read stops at the end of a segment, so
+    /// call again for the rest.
     ///
     /// # Errors
     /// `OffsetOutOfRange` outside of `[local start, end]`.
@@ -438,7 +438,7 @@ impl Log {
                 Start::Exact(position) | Start::Floor(position) => position,
                 _ => 0,
             };
-            // Where compaction has left nothing more of this segment, the next one is read.
+            // If this segment has no more batches after compaction, the next segment is read.
             let left = match segment.size.saturating_sub(before) {
                 0 => next.map_or(0, |next| next.size),
                 left => left,

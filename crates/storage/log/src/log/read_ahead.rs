@@ -37,14 +37,14 @@ pub struct ReadAhead {
 }
 
 impl ReadSlice {
-    /// Whether this read continues one that waited for the disk, and [`ReadSlice::read_ahead`] has not covered it yet.
+    /// Whether an earlier read of this reader waited for the disk, and read-ahead has not covered this read yet.
     pub fn awaits_read_ahead(&self) -> bool {
         let range = self.plan.as_ref().and_then(Plan::prepared);
         range.is_some_and(|prepared| prepared.len() < self.size_hint())
     }
 
-    /// Returns a job that reads ahead for this read and the next ones. Returns `None` unless it continues a read that
-    /// waited for the disk, and too little has been read ahead so far.
+    /// Returns a job that reads ahead for this read and the following reads. Returns `None` if the reader has not had
+    /// to wait for the disk, or if enough has been read ahead already.
     pub fn read_ahead(&self) -> Option<ReadAhead> {
         let plan = self.plan.as_ref()?;
         let prepared = plan.prepared()?;
@@ -72,7 +72,7 @@ impl Plan {
 }
 
 impl ReadAhead {
-    /// Runs the job. Blocks, and needs no lock. It ends at the first error, which the read that gets there reports.
+    /// Runs the job. Blocks, and needs no lock. Stops silently at the first error; the actual read reports it later.
     pub fn run(self) {
         let Ok(log) = self.segment.log(&self.files) else { return };
         let readers = &self.segment.readers;

@@ -1,10 +1,10 @@
 //! Recovery after an unclean shutdown: every batch from the recovery point on is verified, and the log is truncated at
 //! the first invalid one. Below the known durable offset, [`Open::on_damage`] decides instead.
 //!
-//! Data and indexes below the recovery point are trusted, because they were synced before it was written. The scan
-//! starts there, or at the last index entry below it if the headers in between are inconsistent. In a log that was
-//! never compacted, each segment must start where the previous one ends: a gap means that a synced segment follows one
-//! that lost its tail.
+//! Data and indexes below the recovery point are trusted, because they were synced before the point was checkpointed.
+//! The scan starts at the recovery point, or at the preceding index entry if the headers in between are inconsistent.
+//! In a log that was never compacted, each segment must start where the previous one ends: a gap means that the
+//! previous segment lost its tail.
 //!
 //! Data that the scan reads may exist only in the page cache. If a sync failed in the previous run, the kernel marked
 //! the pages clean: it serves them until they are evicted but never writes them, and another sync would succeed without
@@ -104,8 +104,7 @@ impl Log {
         Ok(())
     }
 
-    /// Writes the indexes of segments that are not active and have them in memory only: the disk was full when they
-    /// were recovered.
+    /// Writes the indexes of closed segments that are still only in memory, because the disk was full during recovery.
     pub(super) fn seal_rest(&mut self) -> Result<(), LogError> {
         let files = self.files.clone();
         let Some((_, rest)) = self.segments.split_last_mut() else { return Ok(()) };
@@ -273,8 +272,8 @@ impl Log {
         Ok(())
     }
 
-    /// Checks that the segment after `at` begins where the log ends (compaction may leave a gap), and removes it and
-    /// all later ones if not.
+    /// Checks that the segment after `at` begins where the log ends (compaction may leave a gap). If it does not,
+    /// removes that segment and all later segments.
     fn check_next(&mut self, at: usize, open: &Open, recovery: &mut Recovery) -> Result<(), LogError> {
         let files = self.files.clone();
         let was_truncated =
@@ -430,9 +429,9 @@ fn first_in(log: &dyn File, position: u32, end: u32) -> Option<(Offset, LeaderEp
     Some((header.view().base_offset(), header.view().leader_epoch()))
 }
 
-/// Checks a batch whose offset or epoch jumps ahead against the next batch, since the checksum covers neither field. A
-/// last batch may start a new epoch, but must not follow an offset gap: only compaction leaves gaps, and it never
-/// leaves one before the last batch.
+/// Validates a jump in a batch's offset or epoch by comparing with the next batch, since the checksum covers neither
+/// field. The last batch may start a new epoch, but must not follow an offset gap: only compaction leaves gaps, and
+/// never before the last batch.
 fn check_jump(header: Header<'_>, is_gap: bool, behind: Option<(Offset, LeaderEpoch)>) -> Result<(), String> {
     let offset = header.base_offset();
     let epoch = header.leader_epoch();

@@ -1,10 +1,10 @@
 //! Replaces a log with a new copy of the same partition, which a follower has fetched into another folder.
 //!
-//! The copy is a log of its own, in a folder that is marked as deleted. Kafka and Chronik remove such folders at
-//! startup, so until the copy is whole, only the old log counts. Three renames then replace it: the copy becomes a
-//! future log, the old log takes the copy's former name, and the future log becomes current. A restart between the
-//! renames finds the old log, or else a whole future log, which it promotes (`LogManager.recoverAbandonedFutureLogs`).
-//! So the partition never has no log.
+//! The copy is a separate log, in a folder that is marked as deleted. Kafka and Chronik remove such folders at startup,
+//! so a restart discards an incomplete copy. Three renames put a complete copy in place: the copy becomes a future log,
+//! the old log takes the copy's former name, and the future log becomes current. A restart between the renames finds
+//! either the old log or a complete future log, which it promotes (`LogManager.recoverAbandonedFutureLogs`). So the
+//! partition always has a log.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -69,8 +69,8 @@ impl Log {
         self.sync.is_idle() && !self.checkpoint.is_running
     }
 
-    /// Durably continues with `copy`, which must be finished. Afterwards `copy` is the old log, which must not be used,
-    /// and its folder is still to be removed. Write the checkpoint files next. Blocks.
+    /// Durably swaps this log with `copy`, which must be finished. Afterwards `copy` holds the old log: do not use it,
+    /// and remove its folder. Write the checkpoint files next. Blocks.
     ///
     /// # Errors
     /// A file operation fails. Either nothing has changed, or the log is poisoned, and only the next start can tell which
@@ -90,7 +90,7 @@ impl Log {
         self.refuse_if_poisoned()?;
         self.leave_journal()?;
         let files = self.files.retrying();
-        // Current readers keep the old files, since the copy's take over their names.
+        // Keep the old files open for current readers, since the copy's files take over their names.
         self.segments.iter().try_for_each(|segment| segment.release(&files))?;
         let future = self.dir.with_file_name(DirName::with_suffix(name, DirKind::Future, unique));
         files.disk().rename(&copy.dir, &future).context("rename", &copy.dir)?;

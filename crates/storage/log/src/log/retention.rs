@@ -1,8 +1,8 @@
 //! Retention (`UnifiedLog.deleteOldSegments`), in two steps. With a permit, the log start offset rises past the segments
 //! that are too old or exceed the size limit. Then the segments below the start are removed.
 //!
-//! The caller makes the start of a tiered log durable in between: after a crash, a lower one would claim that the deleted
-//! records are in the object store.
+//! For a tiered log, the caller makes the new log start offset durable between the steps. Otherwise a crash could
+//! restore the old offset, which would imply that the deleted records are in the object store.
 
 use std::io;
 use std::ops::Range;
@@ -85,7 +85,7 @@ pub(super) fn last_change(segment: &Segment, disk: &dyn Disk) -> Result<Millis, 
     Ok(disk.modified(&path).context("stat", &path)?.unwrap_or(segment.begun))
 }
 
-/// Records without timestamps are as old as the file's last change (`LogSegment.largestTimestamp`).
+/// Returns the segment's largest timestamp, or its last write time if it has none (`LogSegment.largestTimestamp`).
 pub(super) fn largest_timestamp(segment: &mut Segment, files: &Files) -> Result<Millis, LogError> {
     match verified_max_timestamp(segment, files).context("read", &segment.files.path(Kind::Log))? {
         Some(newest) => Ok(newest.timestamp),
@@ -94,8 +94,8 @@ pub(super) fn largest_timestamp(segment: &mut Segment, files: &Files) -> Result<
 }
 
 impl Log {
-    /// Returns the offset from which retention and compaction must remove nothing. Only schedules and topics with a
-    /// table have such a limit. It is the log's start until their service sets another.
+    /// Returns the first offset that retention and compaction must keep. Only schedules (topics of delayed records) and
+    /// topics with an Iceberg table have this limit. It is the log start offset until [`Log::set_needed_from`] sets it.
     pub fn needed_from(&self) -> Offset {
         let is_needed = self.options.is_schedule || self.options.has_table;
         if is_needed { self.rare.needed_from.unwrap_or(self.start) } else { Offset(i64::MAX) }
@@ -106,8 +106,8 @@ impl Log {
         self.rare = super::RareOffsets { needed_from, ..*self.rare }.into();
     }
 
-    /// Returns the offset from which on retention removes nothing. A mirrored log keeps all that its source has, and
-    /// everything while that is unknown.
+    /// Returns the first offset that retention must keep. A mirrored log keeps every record that its source still has.
+    /// While the source's log start offset is unknown, the log keeps everything.
     pub fn retained_from(&self) -> Offset {
         let needed = self.needed_from();
         if self.options.is_mirrored {
@@ -195,8 +195,8 @@ impl Log {
     /// Returns the offsets that have expired by `reason`, which is [`Reason::RetentionTime`] or
     /// [`Reason::RetentionSize`]. Only whole segments that end at or below `bound` count. The range is empty if the
     /// only expired segment is the active one and all its records are already deleted. Returns `None` if nothing has
-    /// expired, and also while some records are only in the object store: those must expire first, even if they are
-    /// younger.
+    /// expired, or while some records are only in the object store. The remote records precede the local ones, so they
+    /// must be deleted first, even if their timestamps are newer.
     ///
     /// # Errors
     /// The log is poisoned, or a segment cannot be read.

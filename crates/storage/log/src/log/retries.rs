@@ -1,8 +1,8 @@
 //! Recognizes the retries of batches that were appended before the producer state was last loaded.
 //!
-//! A producer may retry its last five batches, but Kafka's producer snapshot holds only the last one. The others are
-//! looked up in the log when such a retry arrives, so that a start or a truncation reads nothing for them. This can wait
-//! for the disk, once for each producer that had several requests in flight at that time.
+//! A producer may retry its last five batches, but Kafka's producer snapshot holds only the last one. The other four
+//! are read from the log only when a retry arrives, which keeps startup and truncation fast. The read can block on the
+//! disk, once for each producer that had several requests in flight when the state was loaded.
 
 use chronik_types::{Offset, ProducerId};
 
@@ -16,7 +16,7 @@ use chronik_records::batch::{Header, OwnedHeader};
 const SEARCHED_BYTES: u32 = 5 << 20;
 
 impl Log {
-    /// Reloads the earlier batches of `header`'s producer, if it may be a retry of one that a snapshot has left out.
+    /// Reloads the producer's earlier batches, if `header` may be a retry of a batch that the snapshot omitted.
     pub(super) fn reload_retried(&mut self, header: Header<'_>) -> Result<(), LogError> {
         if let Some(end) = self.producers.omitted_before(header) {
             let older = self.batches_before(header.producer_id(), end)?;

@@ -153,9 +153,9 @@ impl Log {
         Ok(())
     }
 
-    /// Syncs the active segment of a compacted log before it rolls, because a gap left by a crash would look like one
-    /// left by compaction. In other logs the old segment is synced together with the new one, even if the journal
-    /// covers it.
+    /// Syncs the active segment of a compacted log before it rolls, because recovery could not distinguish a lost tail
+    /// from a gap left by compaction. In an uncompacted log the old segment is only marked dirty, so that it is synced
+    /// together with the new segment, even if the journal already has its batches.
     fn sync_before_roll(&mut self) -> Result<(), LogError> {
         let files = self.files.clone();
         let segment = self.active();
@@ -209,7 +209,7 @@ impl Log {
     }
 }
 
-/// A number that differs from log to log and from segment to segment, for the jitter.
+/// Hashes the log's directory and the segment's base offset, to derive the roll jitter.
 fn jitter_of(dir: &Path, base: Offset) -> i64 {
     let seed = dir.as_os_str().as_encoded_bytes();
     let hash = seed.iter().fold(base.0 as u64 ^ 0xcbf2_9ce4_8422_2325, |hash, &byte| {

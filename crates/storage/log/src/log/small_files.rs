@@ -94,7 +94,7 @@ impl Log {
                 continue;
             };
             let is_inside = base < start && start > begins && start > self.start;
-            // An old message has no epoch, and neither has the batch that Kafka's cleaner makes of it.
+            // A v0 or v1 message has no epoch, nor does the batch that Kafka's cleaner converts it to.
             let is_same = found == epoch || found == LeaderEpoch::NONE;
             fits &= !is_inside
                 && (is_same || (self.options.compact || self.rare.cleaned_to.is_some()) && found > epoch);

@@ -25,8 +25,8 @@ use crate::error::{LogError, SyncError};
 use crate::journal::{ENTRY_BYTES_MAX, Entry, PendingEntry};
 use crate::segment::BufferedFile;
 
-/// More jobs than this share one sync of the file system. The limit is lower than for background work, because earlier
-/// syncs have left little else to write, which makes such a sync cheap.
+/// The most jobs that sync their files individually; a larger group shares one sync of the file system. The limit is
+/// lower than for background work, because frequent syncs leave little dirty data, so a file system sync is cheap.
 const SINGLY_MAX: usize = 3;
 
 /// A log's unsynced changes, and its syncs in progress.
@@ -140,8 +140,8 @@ impl SyncState {
         self.may_use_journal() && self.pending.appended_len + len <= ENTRY_BYTES_MAX
     }
 
-    /// Keeps the copy of an append for the next journal entry. Falls back to a file sync if there is none, or the entry
-    /// gets too large.
+    /// Keeps the copy of an append for the next journal entry. Falls back to a file sync if `copy` is `None` or the
+    /// entry would get too large.
     pub(super) fn note_append(&mut self, copy: Option<&Bytes>) {
         match copy.filter(|copy| self.fits_journal(copy.len())) {
             Some(copy) => {
@@ -303,7 +303,7 @@ impl Synced {
         self.result.is_ok()
     }
 
-    /// Returns the error of a failed sync as one of the log directory `dir`. This is for a job whose log has been
+    /// Returns the error of a failed sync, attributed to the log directory `dir`. This is for a job whose log has been
     /// closed, so that [`Log::finish_sync`] cannot be called.
     pub fn into_error(self, dir: &Path) -> Option<LogError> {
         let Err(SyncError::Failed(source)) = self.result else { return None };
@@ -320,7 +320,7 @@ impl SyncJob {
         self.end
     }
 
-    /// Whether the job uses the journal. The first such job to run commits the entries of all that have begun.
+    /// Whether the job uses the journal. The first journaled job to run also commits the other pending jobs' entries.
     pub fn is_journaled(&self) -> bool {
         self.entry.is_some()
     }
@@ -351,8 +351,8 @@ impl SyncJob {
         }
     }
 
-    /// Runs each job like [`SyncJob::run`]. Those that do not use the journal share a sync of the `whole` file system,
-    /// unless they are few.
+    /// Runs each job like [`SyncJob::run`]. If more than `SINGLY_MAX` jobs do not use the journal, they share one sync
+    /// of the `whole` file system.
     pub fn run_together(jobs: Vec<SyncJob>, whole: Option<&dyn FileSystem>) -> Vec<Synced> {
         let mut all: Vec<_> = jobs.into_iter().map(|job| Synced { result: job.flush(), job }).collect();
         let (mut journaled, mut others): (Vec<_>, Vec<_>) =
@@ -422,7 +422,7 @@ impl Log {
         }
     }
 
-    /// Whether the next sync will use the journal, if that has room.
+    /// Whether the next sync will use the journal, provided that the journal has room.
     pub fn can_sync_by_journal(&self) -> bool {
         self.sync.may_use_journal() && !self.sync.pending.appended.is_empty()
     }
@@ -543,8 +543,8 @@ impl Log {
     }
 
     /// Syncs the written files now, so that they can be closed. A node that writes to more logs than it has descriptors
-    /// is thus slowed down instead of refusing appends. The durable offset advances only with the next job, so the
-    /// directory is marked dirty to make sure that there is one.
+    /// is thus slowed down instead of refusing appends. The durable offset advances only when a job finishes, so the
+    /// directory is marked dirty to force another job.
     pub(super) fn release_files(&mut self) -> Result<(), LogError> {
         self.sync.dir = self.sync.dir.changed();
         self.sync.require_files();

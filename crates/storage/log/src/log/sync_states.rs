@@ -13,15 +13,15 @@ pub(super) enum NextSync {
     Poisoned,
 }
 
-/// The kind of files that wait for the next sync. It only rises, in this order, until a job takes the files.
+/// The kind of files that wait for the next sync. The value only advances, in variant order, until a job resets it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum DirtyFiles {
-    /// There are none, or only write buffers, which need no file descriptor.
+    /// No file is dirty, or only write buffers are. A write buffer needs no file descriptor.
     #[default]
     Buffers,
-    /// At least one is an open file.
+    /// At least one dirty file is held open.
     Open,
-    /// At least one belongs to a segment that is no longer active, and so may be deleted at any time.
+    /// At least one dirty file belongs to a segment that is no longer active, and so may be deleted at any time.
     OfFormerSegment,
 }
 
@@ -68,7 +68,7 @@ impl DirState {
         }
     }
 
-    /// Returns the state after a job has begun that uses the journal, and so syncs no directory.
+    /// Returns the state after a journaled job has begun. A journaled job syncs no directory.
     pub(super) fn journaled(self) -> DirState {
         match self {
             DirState::Synced => DirState::Synced,

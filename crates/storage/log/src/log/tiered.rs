@@ -1,8 +1,8 @@
 //! The front of a tiered log (KIP-405): the records from its start to its *local* start are only in the object store.
 //!
-//! The local start is the first segment's base offset and is stored nowhere. The log start offset is never raised to
-//! it, because everything below the log start is deleted from the store. The leader epochs and the producer state still
-//! describe the whole log. They cannot be rebuilt from batches that are gone, so they are durable before the local
+//! The local start is not persisted: it is the first segment's base offset. Deleting a local segment does not raise the
+//! log start offset, because that would delete the records from the store too. The leader epochs and the producer state
+//! still describe the whole log. They cannot be rebuilt from deleted batches, so they are made durable before the local
 //! start moves.
 
 use std::ops::Range;
@@ -158,7 +158,7 @@ impl Log {
         Ok(Some(job))
     }
 
-    /// Whether [`Log::start_behind`] may be called. It may not while a checkpoint is running, since that could
+    /// Whether [`Log::start_behind`] may be called. Returns false while a checkpoint job runs, since the job could
     /// overwrite the new leader epoch checkpoint.
     pub fn can_start_behind(&self, remote: &RemotePart) -> bool {
         self.is_tiered() && remote.end >= self.end && !self.checkpoint.is_running

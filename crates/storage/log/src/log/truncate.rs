@@ -1,8 +1,8 @@
 //! Truncates the end of a log, as a follower does when it has diverged from its leader.
 //!
 //! Files are removed from the end backwards, so a crash leaves a log that ends somewhere in the truncated range. An I/O
-//! error midway poisons the log, and reopening it determines the actual state. Running out of file descriptors is not
-//! such an error: truncation waits for them.
+//! error midway poisons the log, and reopening it determines the actual state. Running out of file descriptors does not
+//! poison the log: the truncation waits until a descriptor is free.
 
 use std::io;
 use std::sync::Arc;
@@ -34,8 +34,8 @@ impl Log {
     /// Durably truncates the log to `end`, or to the start of the batch that holds `end`. Producer state, epochs and
     /// indexes are rolled back with it. Returns `None` if the log already ended at or before `end`.
     ///
-    /// Before calling this, the caller must write the recovery points ([`crate::LogDir::write_checkpoint`]) with
-    /// this log's capped at [`Log::truncation_point`]. Otherwise recovery after a crash would trust the batches
+    /// The caller must first cap this log's recovery point at [`Log::truncation_point`] and checkpoint it
+    /// ([`crate::LogDir::write_checkpoint`]). Otherwise recovery after a crash would trust the batches
     /// appended after the truncation without verifying them.
     ///
     /// # Errors
@@ -92,7 +92,7 @@ impl Log {
     pub fn finish_truncation(&mut self, flushed: Result<(), LogError>) -> Result<(), LogError> {
         flushed.map_err(|error| {
             self.sync.poison();
-            // Even for lack of space, a failed sync is final.
+            // A failed sync cannot be retried, so report it as `Io` even if the disk was full.
             let source = Arc::new(io::Error::other(error));
             LogError::Io { what: "truncate", path: self.dir.to_path_buf(), source }
         })
@@ -112,8 +112,8 @@ impl Log {
 
     /// Where [`Log::truncate_to`] would end the log: at `end`, or at the start of the batch that holds it. Blocks.
     ///
-    /// A tiered log that would end in its remote part goes back to its start. The producer state at `end` is unknown,
-    /// and an empty log that started at `end` would tell other replicas to delete the records before it.
+    /// If `end` is in the remote part of a tiered log, the log is truncated to its start offset. The producer state at
+    /// `end` is unknown, and an empty log that started at `end` would make other replicas delete the earlier records.
     ///
     /// # Errors
     /// `Io`, `Corrupt`.

@@ -1,5 +1,5 @@
-//! Transaction indexes are compared with their checksums when a log is opened: one that is damaged, empty or missing
-//! would show aborted records to `read_committed` consumers.
+//! Verifies the checksums of the transaction indexes when a log is opened. An index that is damaged, empty or missing
+//! would expose aborted records to `read_committed` consumers.
 //!
 //! A mismatch only means that the index is rebuilt from the batches. A crash, or a run of Kafka on the directory, may
 //! have left the checksums out of date, so damage is reported only if the rebuilt index differs. An index that has no
@@ -25,7 +25,7 @@ pub(super) struct SuspectIndex {
 }
 
 impl Log {
-    /// Reads the transaction indexes. Returns those that cannot be trusted, in offset order.
+    /// Reads the transaction indexes. Returns the indexes that cannot be trusted, in offset order.
     pub(super) fn load_txn_indexes(&mut self, listing: &Listing) -> Result<Vec<SuspectIndex>, LogError> {
         if listing.has_txn_checksums {
             let text = read_text(&self.files, &self.dir.join(txn_checksums::NAME))?.unwrap_or_default();

@@ -1,7 +1,7 @@
 //! The producers of a log, sorted by id.
 //!
-//! A `SortedMap` allocates room for eleven entries with its first. Many logs have a single producer, so the one with the
-//! lowest id is kept outside the tree.
+//! A `SortedMap` allocates room for eleven entries on its first insert. Many logs have a single producer, so the
+//! producer with the lowest id is kept outside the map to avoid that allocation.
 
 use chronik_types::{Emptiable, ProducerId, SortedMap};
 

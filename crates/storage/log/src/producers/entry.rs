@@ -2,9 +2,9 @@
 //! `ProducerAppendInfo`.
 //!
 //! Sequence numbers count records from 0 to `i32::MAX` and then from 0 again. The last five batches are remembered, as
-//! many as an idempotent producer may have in flight on one connection. So are the last five of earlier leader epochs:
-//! Java's producer sends new batches to a new leader while earlier ones still await the old leader's response, and
-//! retries those later.
+//! many as an idempotent producer may have in flight on one connection. Up to ten batches from earlier leader epochs
+//! are remembered too, because Java's producer sends new batches to a new leader before it retries the batches that
+//! the old leader never acknowledged.
 
 use std::collections::VecDeque;
 
@@ -55,8 +55,8 @@ pub(super) struct Producer {
     pub(super) batches: VecDeque<AppendedBatch>,
     /// The leader epoch of the producer's last batch, or -1 if none was appended since this entry was loaded.
     pub(super) leader_epoch: LeaderEpoch,
-    /// How many of `batches`, at the front, are from earlier leader epochs. Batches loaded from a file count as such
-    /// once another is appended, since the file names no leader epoch.
+    /// How many of `batches`, at the front, are from earlier leader epochs. Snapshots and summaries store no leader
+    /// epoch, so batches loaded from them count as inherited after the producer's next append.
     pub(super) inherited: u8,
     /// Whether this entry was loaded from a file, and the log has not been searched for the producer's earlier batches
     /// since.

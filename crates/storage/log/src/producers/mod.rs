@@ -143,7 +143,7 @@ impl Producers {
         (!marker.commit).then_some(aborted)
     }
 
-    /// If this batch may be the retry of one that a snapshot left out, returns the offset before which the log must be
+    /// If `header` may be a retry of a batch that a snapshot omitted, returns the offset before which the log must be
     /// searched for the original.
     pub(crate) fn omitted_before(&self, header: Header<'_>) -> Option<Offset> {
         self.entries.get(header.producer_id())?.omitted_before(header)
@@ -159,8 +159,8 @@ impl Producers {
         }
     }
 
-    /// Returns the last stable offset, and forgets the transactions that `high_watermark` has passed, except those for
-    /// whose first offset and marker offset `keep` is true.
+    /// Returns the last stable offset, and forgets the completed transactions below `high_watermark`. A transaction is
+    /// retained if `keep(first_offset, marker_offset)` returns true.
     pub(crate) fn last_stable_offset(
         &mut self,
         high_watermark: Offset,

@@ -1,12 +1,12 @@
 //! Checks the sequence number of a producer's batch. [`decide`] is the only place that does so.
 //!
 //! The rules are Kafka's (`ProducerAppendInfo.checkSequence`), except for a batch whose predecessor is missing and may
-//! yet arrive. Kafka answers that with `OUT_OF_ORDER_SEQUENCE_NUMBER`, at which librdkafka renumbers its retries and
-//! writes some of them twice. Here it gets a retriable error, after which the batches come in order.
+//! yet arrive. Kafka returns `OUT_OF_ORDER_SEQUENCE_NUMBER`, which makes librdkafka renumber its retries and write some
+//! batches twice. Chronik returns a retriable error instead, so the producer resends the batches in order.
 //!
-//! No rule refuses a batch that follows its producer's last one, or changes Kafka's answer for one with an earlier
-//! sequence number. KafkaJS reuses the sequence numbers of *all* partitions of a request that had an error, so any
-//! refusal that Kafka does not have would lose its records. It has one request in flight, and so never leaves a gap.
+//! The exception applies only to gaps: a batch with the expected or an earlier sequence number gets Kafka's answer.
+//! This matters for KafkaJS, which reuses the sequence numbers of *all* partitions in a failed request, so an extra
+//! error would make it lose records. KafkaJS has only one request in flight, so it never causes a gap.
 
 use std::time::Duration;
 
@@ -18,8 +18,8 @@ pub const REORDERING_MAX: Duration = Duration::from_secs(5);
 /// The leader's knowledge that affects the check of a sequence number, beyond the producer state in the log.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Circumstances {
-    /// The retriable error with which the producer's previous batch on this connection was just refused, unless that
-    /// batch has been sent again since.
+    /// The retriable error that the producer's previous batch on this connection just failed with. `None` if that batch
+    /// did not fail, or has been resent since.
     pub predecessor_error: Option<ErrorCode>,
     /// Whether this broker has just taken the partition over from another.
     pub is_new_leader: bool,

@@ -1,5 +1,5 @@
-//! The producers in a log's [summary](crate::Summaries). Unlike a snapshot, it keeps every batch that a producer may
-//! retry, and it has no open transactions.
+//! Encodes the producer state in a log's [summary](crate::Summaries), the cached state that speeds up startup. Unlike a
+//! snapshot, a summary keeps every batch that a producer may retry, and has no open transactions.
 //!
 //! ```text
 //! for each producer: id i64 | epoch i16 | timestamp i64 | coordinator epoch i32 | count u8
@@ -43,7 +43,7 @@ fn read_producer(from: &mut &[u8]) -> Result<(ProducerId, Producer), TryGetError
     let mut producer = Producer::new(ProducerEpoch(from.try_get_i16()?));
     producer.last_timestamp = Millis(from.try_get_i64()?);
     producer.coordinator_epoch = from.try_get_i32()?;
-    // The state may have come from a snapshot before it was summarized.
+    // The summarized state may itself have been loaded from a snapshot, which keeps only the last batch.
     producer.may_lack_batches = true;
     let count = from.try_get_u8()?;
     producer.batches.reserve_exact(count.into());

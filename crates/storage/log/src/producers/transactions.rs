@@ -1,7 +1,7 @@
 //! The transactions that hold back the last stable offset.
 //!
-//! An open transaction holds it at its first offset. A completed one does so until its marker is below the high
-//! watermark, since a new leader may not have the marker.
+//! The last stable offset cannot pass the first offset of an open transaction. The same holds for a completed
+//! transaction until its marker is below the high watermark, since a new leader may not have the marker.
 
 use chronik_types::{Offset, ProducerId, SortedMap};
 

@@ -1,6 +1,6 @@
 //! A segment's aborted transactions. The latest are in memory; the others are read from the transaction index file.
 //!
-//! For each block of entries in the file, memory holds the offsets that it spans and its checksum. A search therefore
+//! The offset range and the checksum of each block of entries in the file are kept in memory. A search therefore
 //! reads only the blocks that matter, and damage to the file cannot show aborted records to a consumer.
 
 use std::io;
@@ -168,7 +168,7 @@ impl InFile {
 }
 
 impl Segment {
-    /// Drops the aborted transactions that are in the file from memory, except the latest ones of the active segment.
+    /// Evicts from memory the entries that have been written to the file. The active segment keeps its latest entries.
     pub(crate) fn unload_aborted(&mut self, is_active: bool) {
         let written = self.txn_index.written;
         let count =

@@ -1,15 +1,15 @@
 //! Write buffers: small appends stay in memory, so that many share one write and none has to create or open a file.
 //! The journal makes them durable meanwhile.
 //!
-//! A [`BufferedFile`] stands for a segment's `.log` file while the last bytes of it are in memory, or the log has no
-//! folder yet. Reads see all bytes. A direct write or a truncation flushes the buffer first, and so does
-//! [`crate::Journal`] before it drops the entries that cover them.
+//! A [`BufferedFile`] wraps a segment's `.log` file while the file's last bytes are in memory, or the log has no folder
+//! yet. Reads see all bytes. A direct write or a truncation flushes the buffer first. [`crate::Journal`] also flushes
+//! the buffer before it drops the journal entries for the buffered bytes.
 //!
 //! - A log has at most one buffer, for its active segment. [`WriteBuffers`] holds it until it is flushed.
 //! - A flush that finds the disk full loses nothing, and can be repeated.
-//! - Reads and buffered appends never wait for a flush, and nothing but a sync waits for a sync.
+//! - Reads and buffered appends never wait for a flush, and a flush never waits for `sync_data`.
 //! - A buffer whose folder cannot be created, or whose log is deleted on a full disk, is *abandoned*: its log fails,
-//!   and the journal goes on without it.
+//!   and the journal continues to serve the other logs.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -37,7 +37,7 @@ const MARGIN: Space = Space { available_bytes: 1 << 30, total_bytes: 0, availabl
 const NEW_LOG: (u64, u64) = (3 * 4096, 3);
 /// The memory that a buffered append takes beside its batches, in bytes.
 const OVERHEAD: usize = 256;
-/// A load is steady after this many ticks in a row, each with more than a hundredth of the appends of a busy one.
+/// The load counts as steady after this many consecutive ticks that each had more than 1% of `busy_appends` appends.
 const STEADY_TICKS: usize = 3;
 
 /// The write buffers of a log directory.
@@ -53,8 +53,8 @@ pub(crate) struct WriteBuffers {
     count_max: AtomicUsize,
     /// Whether a flush has closed a file without a sync.
     closed_unsynced: AtomicBool,
-    /// The number of small appends in this tick and in the one before. From `busy_appends` on, all small appends are
-    /// buffered.
+    /// The number of small appends in the current tick and in the previous tick. Once either count reaches
+    /// `busy_appends`, all small appends are buffered.
     appends: [AtomicUsize; 2],
     busy_appends: usize,
     /// See [`STEADY_TICKS`].
@@ -175,7 +175,7 @@ enum Unsynced {
 }
 
 impl WriteBuffers {
-    /// Creates buffers of at most `bytes_max` together. None is made before [`WriteBuffers::set_space`].
+    /// Creates a registry for at most `bytes_max` bytes of buffers. It has no room before [`WriteBuffers::set_space`].
     pub(crate) fn new(
         files: &Arc<Files>,
         can_sync_whole: bool,
@@ -199,7 +199,7 @@ impl WriteBuffers {
         })
     }
 
-    /// Limits the buffers to what the disk has room for. `None` forbids new ones.
+    /// Limits the number of buffers according to the free disk space. `None` forbids new buffers.
     pub(crate) fn set_space(&self, space: Option<Space>) {
         let count = space.map_or(0, |space| {
             let bytes = space.available_bytes.saturating_sub(MARGIN.available_bytes + self.bytes_max as u64);
@@ -235,7 +235,7 @@ impl WriteBuffers {
         self.has_appended.fetch_or(count > 0, Ordering::Relaxed);
     }
 
-    /// Counts a small append. Returns whether they come in a large burst or steadily, so that many can share a write.
+    /// Counts a small append. Returns whether appends arrive in a large burst or steadily, so that buffering pays off.
     pub(crate) fn count_append(&self) -> bool {
         let [now, before] = &self.appends;
         now.fetch_add(1, Ordering::Relaxed).max(before.load(Ordering::Relaxed)) >= self.busy_appends
@@ -294,7 +294,7 @@ impl WriteBuffers {
         file
     }
 
-    /// Appends to `file` at `position`. Returns false if it takes no more, in which case the caller flushes it.
+    /// Appends to `file` at `position`. Returns false if the buffer cannot accept the bytes; the caller then flushes.
     pub(crate) fn append(&self, file: &BufferedFile, position: u32, bytes: &Bytes) -> bool {
         let has_room = self.has_room(bytes.len());
         let mut buffer = file.buffer.lock();
@@ -548,7 +548,7 @@ impl File for BufferedFile {
         self.on_disk()?.write_all_at(parts, at)
     }
 
-    /// Writes the buffered appends to the file. Unless more have come meanwhile, the buffer then takes no more.
+    /// Writes the buffered appends to the file, and closes the buffer unless more appends arrived in the meantime.
     fn flush(&self) -> io::Result<()> {
         let Some(owner) = self.owner.upgrade() else { return Err(io::Error::other("the log is closed")) };
         let flushed = &mut *self.flushed.lock();

@@ -149,7 +149,7 @@ impl MemoryIndex {
         self.since_entry = bytes;
     }
 
-    /// Whether one more entry would exceed `segment.index.bytes`; the time index keeps room for the one at sealing.
+    /// Whether one more entry would exceed `segment.index.bytes`. The time index reserves an entry for the roll.
     pub(crate) fn is_full(&self, index_bytes: u32) -> bool {
         let entries = |len: usize| index_bytes as usize / len;
         self.entries.offsets_unloaded as usize + self.entries.offsets.len() >= entries(OffsetEntry::LEN)
@@ -244,8 +244,8 @@ fn read<E: IndexEntry>(files: &Files, segment: &SegmentFiles, kind: Kind) -> io:
     Ok(index::decode(&bytes.unwrap_or_default()))
 }
 
-/// Returns the number of entries that were skipped, and the last [`KEPT`] entries of an index file. If those are out of
-/// order, it reads the file from the start.
+/// Returns the number of entries that were skipped, and the last [`KEPT`] entries of an index file. Falls back to
+/// reading the whole file if the last entries are out of order.
 fn read_tail<E: IndexEntry>(files: &Files, segment: &SegmentFiles, kind: Kind) -> io::Result<(u32, Vec<E>)> {
     let Some(file) = unless_missing(files.disk().open(&segment.path(kind), Mode::Read))? else {
         return Ok((0, Vec::new()));

@@ -391,7 +391,7 @@ impl Segment {
     /// Forgets aborted transactions whose markers are at `end` or beyond, in the file too.
     pub(crate) fn forget_aborted_from(&mut self, files: &Files, end: Offset) -> io::Result<()> {
         self.load_aborted(files)?;
-        // An entry that does not count as written may be in the file too, if a write has failed half-way.
+        // Truncate the file even if the entries do not count as written: a failed write may have left them there.
         if self.txn_index.entries.last().is_some_and(|last| last.last_offset >= end) {
             self.take_aborted_from(end);
             unless_missing(self.truncate_txn_index(files))?;
@@ -401,8 +401,8 @@ impl Segment {
     }
 
     /// Removes from memory the aborted transactions with markers at or after `end`, for a scan to rediscover. Returns
-    /// those that are in the file. The file keeps them, because this scan may start below the recovery point, where a
-    /// later recovery would trust the file.
+    /// the removed entries that are also in the file. The file is not truncated, because this scan may start below the
+    /// recovery point, where a later recovery would trust the file.
     pub(crate) fn take_aborted_from(&mut self, end: Offset) -> Vec<AbortedTxn> {
         assert!(
             self.txn_index.in_file.is_none(),
@@ -461,7 +461,7 @@ impl Segment {
         TimeEntry { timestamp: newest.timestamp.0, offset: self.files.relative(newest.offset) }
     }
 
-    /// The largest timestamp, read from the time index if need be. `None`: the records have no timestamps.
+    /// Returns the largest timestamp, or `None` if the records have no timestamps. May read the time index.
     pub(crate) fn newest(&mut self, files: &Files) -> io::Result<Option<Newest>> {
         if self.newest.is_none() && self.size > 0 {
             self.newest = Some(newest_in_file(files, &self.files)?);
@@ -469,7 +469,7 @@ impl Segment {
         Ok(self.newest.filter(|newest| newest.timestamp >= Millis(0)))
     }
 
-    /// The first batch's timestamp, read from the file if need be. `None`: there is no batch.
+    /// Returns the first batch's max timestamp, or `None` if the segment is empty. May read the `.log` file.
     pub(crate) fn first_timestamp(&mut self, files: &Files) -> io::Result<Option<Millis>> {
         if self.first_timestamp.is_none() && self.size > 0 {
             let log = self.files.log(files)?;

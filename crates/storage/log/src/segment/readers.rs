@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 const HINTS: usize = 8;
 /// The value of `written_from` while no bytes are trusted.
 const NOWHERE: u32 = u32::MAX;
-/// How many bytes that came from the disk stay cached behind their reader, for others that follow closely.
+/// How many bytes read from the disk stay cached behind their reader, for other readers that follow closely.
 const KEPT_BEHIND: u32 = 32 << 20;
 /// Reads from the disk count as consecutive if they are at most this far apart, since the kernel reads ahead too.
 const GAP_MAX: u32 = 4 << 20;
@@ -141,8 +141,8 @@ impl Readers {
         self.written_from.store(NOWHERE, Ordering::Relaxed);
     }
 
-    /// Records that a segment of `size` bytes is about to be read from the disk at `position`. The kernel reads ahead
-    /// unnoticed, so from now on any cached byte after that may have come from there.
+    /// Records that a segment of `size` bytes is about to be read from the disk at `position`. The kernel may read
+    /// ahead, so no cached byte after `position` counts as intact any longer.
     pub(crate) fn note_disk_read(&self, position: u32, size: u32) {
         self.written_from.fetch_max(size, Ordering::SeqCst);
         if let Some(positions) = &mut *self.positions.lock() {
@@ -173,8 +173,8 @@ impl Readers {
         verified.push(range);
     }
 
-    /// Records that `range` was read ahead from the disk. Returns earlier such bytes that all recent readers have passed,
-    /// which the caller drops from the page cache.
+    /// Records that `range` was read ahead from the disk. Returns the part of the earlier read-ahead that all recent
+    /// readers have passed, for the caller to drop from the page cache.
     pub(crate) fn note_read_ahead(&self, range: Range<u32>) -> Option<Range<u32>> {
         let mut positions = self.positions.lock();
         let Positions { hints, verified, from_disk, .. } = &mut **positions.get_or_insert_default();

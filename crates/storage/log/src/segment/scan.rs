@@ -166,7 +166,7 @@ impl<'a> BatchScan<'a> {
     }
 
     /// Verifies the next batch a chunk at a time, and returns the position after it. Returns `None` at the end, or if the
-    /// batch is damaged or cannot be read. The scan cannot go on then.
+    /// batch is damaged or cannot be read. The scan must not be used after that.
     pub(crate) fn skip_intact(&mut self) -> Option<u32> {
         let available = self.end.saturating_sub(self.position) as usize;
         self.fill(HEADER_LEN.min(available)).ok()?;

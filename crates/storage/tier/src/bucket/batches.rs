@@ -1,4 +1,5 @@
-//! Reads a segment from one position to its end, for commands. A node's readers share memory and read ahead instead.
+//! Reads a remote segment sequentially, for CLI commands. A broker uses other readers, with a shared cache and
+//! read-ahead.
 
 use bytes::{Bytes, BytesMut};
 use chronik_records::batch::{Entry, HEADER_LEN};
@@ -26,7 +27,7 @@ impl OpenSegment {
 }
 
 impl Batches {
-    /// Returns the next entry, whose checksum is right and whose offsets ascend, or `None` at the segment's end.
+    /// Returns the next entry after verifying its checksum and offset order, or `None` at the segment's end.
     ///
     /// # Errors
     /// `Damaged` if the entry fails these checks, or the error of the read from the store.

@@ -1,4 +1,4 @@
-//! The manifests that were read last. Objects never change, so an entry cannot become stale.
+//! A cache of recently read manifests. Objects never change, so an entry cannot become stale.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -11,7 +11,7 @@ use zstd::zstd_safe::{CParameter, compress_bound, get_frame_content_size};
 
 use super::encryption::{Cipher, OVERHEAD_BYTES};
 
-/// The most chunks of a compressed segment, whose positions are held in memory.
+/// The maximum number of chunks in a compressed segment. The limit bounds the memory for the chunk positions.
 pub(super) const COMPRESSED_COUNT_MAX: u64 = 1 << 20;
 
 /// The member `chunkIndex` of a manifest.
@@ -208,7 +208,7 @@ pub(super) fn encode(
     Ok(out)
 }
 
-/// Encodes the chunk sizes as the plugin does. The count comes first. All sizes but the last are then stored as their
+/// Encodes the chunk sizes as Aiven's plugin does. The count comes first. All sizes but the last are stored as their
 /// minimum, a width in bytes, and each size's difference from the minimum. The last size follows in full.
 fn pack(sizes: &[u32]) -> Vec<u8> {
     let mut out = (sizes.len() as u32).to_be_bytes().to_vec();

@@ -1,4 +1,5 @@
-//! The custom metadata that Aiven's plugin leaves in the catalog: a bare section of tagged fields.
+//! The custom metadata that Aiven's tiered storage plugin attaches to a remote segment. It is encoded as a tagged
+//! fields section of the Kafka protocol, with no other fields.
 
 use bytes::{BufMut, Bytes};
 use chronik_config::LayoutConfig;

@@ -1,5 +1,5 @@
-//! The encryption of Aiven's plugin: AES-256-GCM with a data key for each segment, which the manifest holds encrypted
-//! with an RSA key.
+//! The encryption of Aiven's plugin: AES-256-GCM with a data key for each segment. The manifest stores the data key,
+//! encrypted with an RSA key.
 //!
 //! Keys and nonces come from the system's random source and not from `Env`, whose numbers need not be secret. No size
 //! and no decision depends on them, so a simulation stays deterministic.

@@ -1,7 +1,7 @@
 //! The objects that identify a cluster's object store, so that a broker notices a wrong bucket, prefix or mount.
 //!
 //! A store has the identity `ID` if the object `.chronik/stores/ID` exists. Clusters that share a prefix each have
-//! their own, so no write is conditional. Before there is an identity, each broker writes a *probe*,
+//! their own identity, so conditional writes are not needed. Before there is an identity, each broker writes a *probe*,
 //! `.chronik/probes/<id of the metadata topic>/<broker>`. The probes that a broker can list show which other brokers
 //! share its store.
 

@@ -1,6 +1,7 @@
-//! Finds segments without the catalog: their keys name them, and their manifests or indexes describe them.
+//! Finds segments without the catalog. An object's key identifies its segment; the manifest or indexes give the rest.
 //!
-//! A listing also shows uploads that never finished, and those of deposed leaders. Callers choose a lineage.
+//! A listing includes unfinished uploads and uploads from deposed leaders, so the caller must choose the segments that
+//! form one consistent history of leader epochs.
 
 use bytes::Buf;
 use chronik_config::LayoutKind;
@@ -50,7 +51,7 @@ pub struct Described {
 }
 
 impl Bucket {
-    /// Lists everything under the prefix, or only the segments of the topics with one name.
+    /// Lists everything under the prefix or, if `topic` is given, only the segments of topics with that name.
     ///
     /// # Errors
     /// The store is unavailable, or refuses the request.
@@ -105,7 +106,7 @@ impl Bucket {
             u32::try_from(log.size_bytes).map_err(|_| Error::damaged(&log.key, "it is too large"))?;
         let open = self.open_files(stem, log.size_bytes);
         let indexes = open.indexes().await?;
-        // An entry of the offset index ends with a position, and one of the time index begins with a timestamp.
+        // An offset index entry ends with a position, and a time index entry begins with a timestamp.
         let position = indexes.offset.last_chunk().map_or(0, |&last| u32::from_be_bytes(last));
         let mut max_timestamp =
             Millis(indexes.timestamp.last_chunk::<12>().map_or(-1, |last| (&last[..]).get_i64()));

@@ -1,7 +1,7 @@
 //! The manifest of Aiven's plugin: JSON that says how to read a segment's other two objects.
 //!
-//! The plugin refuses unknown members, except within `remoteLogSegmentMetadata`, which it never reads. Our additions
-//! are there. Reading a segment does not depend on that member; only describing it without the catalog does.
+//! The plugin rejects unknown members, except within `remoteLogSegmentMetadata`, which it never reads. So Chronik adds
+//! its own members there. `remoteLogSegmentMetadata` is required only to describe a segment without the catalog.
 
 use std::ops::Range;
 use std::sync::OnceLock;
@@ -47,7 +47,7 @@ struct Places {
     transaction: Option<Place>,
 }
 
-/// Where an index lies in the object of the indexes.
+/// The byte range of one index within the segment's `.indexes` object.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(super) struct Place {
     pub(super) position: u32,
@@ -164,7 +164,7 @@ impl Manifest {
         self.metadata["remoteLogSegmentId"]["id"].as_str().is_some_and(|stated| stated != id.to_string())
     }
 
-    /// Returns the segment that the manifest describes, which must be the one that its key names.
+    /// Returns the segment that the manifest describes. Fails unless it matches `start` and `id` from the object's key.
     pub(super) fn segment(
         &self,
         partition: &PartitionId,

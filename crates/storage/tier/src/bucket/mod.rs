@@ -1,7 +1,7 @@
 //! Segments as objects in a store, in the layouts of Aiven's plugin and of Kafka's `LocalTieredStorage`.
 //!
-//! A [`Bucket`] needs no node, so commands use it too. What it reads from the store is checked and never trusted. It
-//! has no time-outs and repeats no request: the store does that. `docs/design/object-stores.md` gives the reasons.
+//! A [`Bucket`] needs no running node, so CLI commands use it too. It validates everything that it reads. Timeouts and
+//! retries are left to the store. `docs/design/object-stores.md` gives the reasons.
 
 mod batches;
 mod cache;
@@ -74,7 +74,7 @@ impl Workers {
 #[derive(Clone, Debug, Default)]
 pub struct Options {
     pub layout: LayoutConfig,
-    /// The content of the files that `layout.encryption` names. New segments are encrypted if it is set.
+    /// The keys loaded from the files in `layout.encryption`. New segments are encrypted if this is set.
     pub keys: Option<Arc<Keys>>,
 }
 
@@ -144,8 +144,8 @@ impl Bucket {
         self.manifests.lock().remove(&self.stem(segment));
     }
 
-    /// Deletes those of a segment's objects that exist, unless they belong to another cluster. The manifest goes first,
-    /// so that it never names objects that are gone.
+    /// Deletes a segment's objects, unless they belong to another cluster. Missing objects are ignored. The manifest is
+    /// deleted first, so that it never refers to deleted objects.
     ///
     /// # Errors
     /// The store is unavailable, or refuses a request. Some objects may be gone; the call can be repeated.
@@ -161,7 +161,7 @@ impl Bucket {
         Ok(())
     }
 
-    /// Reads an object that is no part of a segment. Here and below, names are keys without the prefix.
+    /// Reads an object that is not part of a segment. In all `*_object` methods, a name is a key without the prefix.
     ///
     /// # Errors
     /// The object is `Missing`, or the store is unavailable or refuses the request.

@@ -58,7 +58,7 @@ pub(super) fn suffixes(kind: LayoutKind) -> &'static [&'static str] {
     }
 }
 
-/// Returns a segment's prefix and name, which are those of its origin if it has one.
+/// Returns a segment's key prefix and name. A restored segment keeps the prefix and topic that it was uploaded with.
 pub(super) fn of_segment<'a>(layout: &'a LayoutConfig, segment: &'a RemoteSegment) -> (&'a str, String) {
     let name = |partition: &PartitionId| name(layout.kind, partition, segment.start, segment.id);
     match &segment.origin {

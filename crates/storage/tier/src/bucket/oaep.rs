@@ -7,7 +7,7 @@ use std::ptr::null_mut;
 
 use aws_lc_sys as lc;
 
-/// Encrypts with a public key (SubjectPublicKeyInfo in DER). Returns `None` if that is no RSA key of a fitting size.
+/// Encrypts with a public key (SubjectPublicKeyInfo in DER). Returns `None` if the key is not RSA, or is too short.
 pub(super) fn encrypt(public: &[u8], plain: &[u8]) -> Option<Vec<u8>> {
     apply(true, public, plain)
 }

@@ -1,4 +1,4 @@
-//! Reads a segment's original bytes and indexes, whatever was done to them for the store.
+//! Reads a remote segment's original bytes and indexes, decrypting and decompressing them as needed.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -137,7 +137,7 @@ impl OpenSegment {
             .map_or(self.size_bytes, |manifest| manifest.chunks.stored(0..manifest.chunks.count()).end)
     }
 
-    /// Compares the sizes of the segment's objects with what they must hold. Reads those that are not among `listed`.
+    /// Checks that the segment's objects have the expected sizes. An object missing from `listed` is probed by a read.
     ///
     /// # Errors
     /// An object is missing or has the wrong size, or the store fails.
@@ -171,7 +171,7 @@ impl OpenSegment {
         self.manifest.as_ref()?.extra()
     }
 
-    /// Reads as much of a range of the original file as lies within it, with one request. The caller checks the
+    /// Reads a byte range of the original file, clipped to the file's size, with one request. The caller verifies the
     /// batches.
     ///
     /// # Errors

@@ -17,7 +17,7 @@ use super::names::{self, INDEXES, IndexArray, IndexKind, LOG, MANIFEST};
 use super::{Bucket, Error, Options, custom};
 use crate::RemoteSegment;
 
-/// The bytes that are read at a time, unless a chunk that must be transformed is larger.
+/// The number of bytes read at a time. With compression or encryption, it is rounded up to whole chunks.
 const PIECE_BYTES: u32 = 1 << 20;
 
 /// Waits until this many more bytes may be sent.

@@ -2,8 +2,8 @@
 //! those records.
 //!
 //! Records are delivered at least once, and a duplicate may come late. So, as in Kafka, only these transitions are
-//! applied: `CopyStarted` to `CopyFinished`, either of them to `DeleteStarted`, and that to `DeleteFinished`. The ids
-//! of deleted segments are remembered for a while, so that a duplicate does not add them again.
+//! applied: `CopyStarted` to `CopyFinished`, either of them to `DeleteStarted`, and `DeleteStarted` to
+//! `DeleteFinished`. The ids of deleted segments are remembered for an hour, so that a duplicate cannot re-add them.
 
 mod segments;
 mod snapshot;
@@ -20,7 +20,7 @@ use crate::records::{PartitionId, Record, RemoteSegment, SegmentId, SegmentState
 pub use segments::{Segments, Span};
 pub use snapshot::{Position, Snapshot};
 
-/// How long the id of a deleted segment is kept, by the records' own times.
+/// How long the id of a deleted segment is kept, measured by the event times in the records.
 const DELETED_KEPT_MS: i64 = 3_600_000;
 
 static NO_SEGMENTS: Segments = Segments::new();
@@ -62,7 +62,7 @@ impl Catalog {
         }
     }
 
-    /// Returns the identity of the cluster's store, if these records have named it.
+    /// Returns the id of the cluster's object store, if a `Record::Store` has been applied.
     pub fn store(&self) -> Option<StoreId> {
         self.store
     }

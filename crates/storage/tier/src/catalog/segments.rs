@@ -1,12 +1,12 @@
 //! The remote segments of one partition, and the look-ups in them.
 //!
 //! Finished segments overlap: replicas roll at different offsets, deposed leaders finish their uploads, and a rewrite
-//! replaces several segments with one. So each (epoch, offset) is assigned to the last segment that finished with it,
-//! in a map of disjoint *pieces*. A segment that has lost offsets to a later one is *shadowed*, and gets them back if
-//! that one is deleted first.
+//! replaces several segments with one. So a map of disjoint *pieces* assigns each (epoch, offset) to the most recently
+//! finished segment that contains it. A segment that has lost offsets to a later segment is *shadowed*. It gets the
+//! offsets back if the later segment is deleted first.
 //!
-//! Unlike Kafka's catalog, this one has no highest uploaded offset that outlives the segments: what is covered follows
-//! from the segments that are finished now.
+//! Unlike Kafka, Chronik does not remember the highest uploaded offset after its segment is deleted. Coverage is always
+//! computed from the segments that are currently finished.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -119,18 +119,18 @@ impl Segments {
         self.unfinished.iter().filter_map(|id| self.get(*id))
     }
 
-    /// Returns the finished segments that a later one overlaps or once overlapped, by their first offset.
+    /// Returns the finished segments that a later segment overlaps or once overlapped, ordered by first offset.
     pub fn shadowed(&self) -> impl Iterator<Item = &Arc<RemoteSegment>> {
         self.shadowed.values()
     }
 
-    /// Returns a number that is higher for segments that finished later, and the time at which this one did.
+    /// Returns the segment's position in the order in which uploads finished, and the time at which it finished.
     pub fn finish(&self, id: SegmentId) -> Option<(u64, Millis)> {
         self.entries.get(&id)?.finished
     }
 
-    /// Returns the highest end of the offsets that were deleted with their segment. A segment that another has replaced
-    /// does not count: its deletion says nothing about the log's start.
+    /// Returns the highest end offset that a deleted segment was still serving. A segment that had been replaced does
+    /// not count, because deleting it does not imply that the log start offset has moved.
     pub fn removed_end(&self) -> Offset {
         self.removed_end
     }

@@ -1,4 +1,5 @@
-//! The catalog of one partition of the metadata topic as a file, so that a start replays only that partition's end.
+//! A snapshot file of the catalog of one `__remote_log_metadata` partition. At startup, the broker loads the file and
+//! replays only the later records.
 //!
 //! The file is one zstd frame with a checksum. It is only a cache: a broker that cannot use it reads the partition from
 //! its beginning.
@@ -17,8 +18,8 @@ use crate::records::stored::{
 };
 use crate::records::{PartitionId, SegmentId};
 
-/// The last record that a catalog includes. A reader resumes with this record, and so notices if the partition has lost
-/// it and has another one at its offset.
+/// The last record that a catalog includes. The broker resumes by reading this record again, and so notices if the
+/// partition was truncated and now has a different record at that offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Position {
     /// The id of the metadata topic.

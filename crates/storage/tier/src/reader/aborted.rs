@@ -1,7 +1,7 @@
-//! Finds the aborted transactions of a reader's pieces, once a `read_committed` client uses it.
+//! Finds the aborted transactions in a reader's pieces (runs of downloaded batches), for `read_committed` clients.
 //!
-//! A transaction is listed with the segment that has its marker, which may be any later one, remote or local. Pieces
-//! without transactional batches need no search.
+//! An aborted transaction is indexed in the segment that has its marker, which may be any later segment, remote or
+//! local. Pieces without transactional batches need no search.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -93,7 +93,7 @@ impl Task {
     }
 }
 
-/// Returns the next offsets to search, which are those of one segment's pieces.
+/// Returns the next range of offsets to search, and its segment. The range never spans segments.
 fn unsearched(reader: &Reader) -> Option<(SegmentId, Range<Offset>)> {
     let mut pieces = reader.pieces.iter().filter(|piece| piece.searched < piece.end.min(reader.stable));
     let first = pieces.next()?;

@@ -1,5 +1,5 @@
-//! The task of a reader: plans ranges from its end on and across segments, downloads them in parallel, and checks them
-//! in order. After a failure it begins again at the reader's end, once a client asks.
+//! A reader's download task. It plans the byte ranges that follow the reader's last batch, across segments, downloads
+//! them in parallel, and verifies them in order. After a failure it resumes from the last batch when a client retries.
 
 use std::future::poll_fn;
 use std::ops::Range;
@@ -20,9 +20,9 @@ use super::{Failure, Place, Readers, Source};
 use crate::bucket::{IndexKind, OpenSegment};
 use crate::{SegmentId, Span};
 
-/// The most requests of a reader at a time. With large ranges its window allows fewer.
+/// The maximum number of concurrent requests per reader. With large ranges, the read-ahead window allows fewer.
 const DOWNLOADS_MAX: usize = 16;
-/// What a request costs at least, so that memory also bounds the number of requests.
+/// The minimum memory that a request reserves, so that the memory limit also bounds the number of requests.
 const COST_BYTES_MIN: u64 = 64 << 10;
 /// The first and the longest pause after a failure.
 pub(super) const BACKOFF: Backoff = Backoff::from_millis(100, 5000);
@@ -79,7 +79,7 @@ impl Task {
         self.until(|memory| memory.readers.get(&self.id).filter(|it| !it.waiters.is_empty()).map(drop)).await;
     }
 
-    /// Whether the catalog still names this segment for the offset.
+    /// Whether the catalog still maps `offset` to this segment.
     pub(super) fn is_current(&self, segment: SegmentId, offset: Offset) -> bool {
         matches!(self.source.find(offset), Place::Remote(span) if span.segment.id == segment)
     }
@@ -161,7 +161,7 @@ impl Task {
         Ok(())
     }
 
-    /// Reserves memory for the next range. Without a cursor, that is in the segment that has `offset`.
+    /// Plans the next range and reserves memory for it. The range starts at `cursor`, or else at `offset`.
     async fn plan(&self, offset: &mut Offset, cursor: &mut Option<Cursor>) -> Result<Job, Failed> {
         let mut at = match cursor.take() {
             Some(cursor) => cursor,
@@ -198,8 +198,8 @@ impl Task {
         Ok(Job { span: at.span, range, cost, open: at.open })
     }
 
-    /// Waits until `offset` is in a remote segment. If a client waits for it and it is not, closes the reader: the
-    /// client then looks the offset up itself.
+    /// Waits until `offset` is in a remote segment. If a client is waiting for an offset that is not remote, closes the
+    /// reader, so that the client looks the offset up itself.
     async fn span_at(&self, offset: Offset) -> Span {
         poll_fn(|_| {
             if let Place::Remote(span) = self.source.find(offset) {

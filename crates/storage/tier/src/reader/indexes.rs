@@ -76,7 +76,7 @@ impl Readers {
         self.bucket.open(segment).await.map_err(|error| Failure::of_store(&error))
     }
 
-    /// Passes an index of the segment to `search`, on a worker. An index that the segment lacks is empty.
+    /// Passes an index of the segment to `search`, on a worker. A missing transaction index is passed as empty.
     pub(super) async fn search_index<T: Send + 'static>(
         self: &Arc<Self>,
         segment: &RemoteSegment,

@@ -7,7 +7,7 @@
 //! client has nothing to read.
 //!
 //! A reader that queues holds no reservation, and partial batches take at most a quarter of the memory, so readers
-//! cannot wait for each other.
+//! cannot deadlock.
 
 use std::collections::VecDeque;
 use std::task::Waker;
@@ -25,7 +25,7 @@ const RANGE_BYTES_MIN: u64 = MIB;
 const RANGE_BYTES_MAX: u64 = 12 * MIB;
 /// The most that a reader has downloaded or requested ahead of its consumers.
 const WINDOW_BYTES_MAX: u64 = 8 * RANGE_BYTES_MAX;
-/// The readers of a client with many partitions take turns with this many ranges, rather than all getting small ones.
+/// A client's allowance is split into at most this many ranges. With more partitions, its readers take turns instead.
 const RANGES_PER_ALLOWANCE: u64 = 16;
 /// The allowance of a client that has not consumed anything yet.
 const ALLOWANCE_BYTES_MIN: u64 = 8 * MIB;
@@ -53,7 +53,7 @@ pub(super) struct Reader {
     pub(super) sent: usize,
     pub(super) end: Offset,
     pub(super) usage: Usage,
-    /// The bytes that were sent or skipped, which the ranges and the window grow with.
+    /// The number of bytes sent or skipped. The range size and the read-ahead window grow in proportion to it.
     pub(super) progress: u64,
     /// Whether a client has come back for more, so that reading ahead is worth it.
     pub(super) is_sequential: bool,
@@ -112,8 +112,8 @@ struct Account {
     recent: u64,
     /// The client's readers that wait for memory, by ticket: each reader's id and the bytes that it needs.
     queue: SortedMap<u64, (u64, u64)>,
-    /// Whether the client has nothing that it wants to read. It may hold unread batches, but of partitions that it has
-    /// paused.
+    /// Whether none of the batches that the client is asking for are in memory. It may still hold unread batches of
+    /// partitions that it has paused.
     is_starved: bool,
 }
 
@@ -130,7 +130,7 @@ pub(super) struct Memory {
     with_sent: SortedSet<u64>,
     pub(super) usage: Usage,
     pub(super) indexes: IndexCache,
-    /// Whether the next in line waits for memory or for the quota, and not for its own allowance.
+    /// Whether the next queued reader is blocked by the node's memory limit or rate quota, and not by its allowance.
     is_short: bool,
     /// The bytes that were downloaded beyond the rate quota. `repaid` is when this was last updated.
     debt: f64,
@@ -164,7 +164,7 @@ impl Reader {
 }
 
 impl Memory {
-    /// Returns the reader that has the batches at `offset`, or else one that gets them next.
+    /// Returns the reader that has the batch at `offset`, or else a reader that will download that batch next.
     pub(super) fn find(&self, key: Key, offset: Offset) -> Option<u64> {
         let mut ids = self.by_partition.get(&key)?.iter().copied();
         let has = |id: &u64| {
@@ -251,7 +251,7 @@ impl Memory {
         Some(result)
     }
 
-    /// Changes a reader, and wakes those who wait for it.
+    /// Changes a reader, and wakes its waiters.
     pub(super) fn announce(&mut self, id: u64, change: impl FnOnce(&mut Reader)) {
         let now = self.now;
         let waiters = self.change(id, |reader| {
@@ -382,7 +382,7 @@ impl Memory {
         self.is_short = false;
     }
 
-    /// Closes idle readers, and makes room for clients that have nothing. Returns whether anything is left to sweep.
+    /// Closes idle readers, and frees memory for starved clients. Returns whether anything is left to sweep.
     pub(super) fn sweep(&mut self) -> bool {
         let now = self.now;
         if now >= self.swept + Duration::from_secs(1) {
@@ -415,7 +415,7 @@ impl Memory {
         }
     }
 
-    /// Of the clients that are allowed more, returns the one that holds least, with the first entry of its queue.
+    /// Returns the queued client that holds the least memory and may have more, with the first entry of its queue.
     fn next_in_line(&self) -> Option<(Client, u64, (u64, u64))> {
         let allowed = self.queued.iter().filter_map(|client| {
             let account = &self.accounts[client];

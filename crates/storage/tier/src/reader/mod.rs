@@ -115,8 +115,8 @@ pub struct Waiter {
 }
 
 impl Waiter {
-    /// Creates a waiter that lasts no longer than `target`, and replaces an earlier one for the same target. `wake` is
-    /// called without a lock.
+    /// Creates a waiter that expires when `target` is dropped. Registering it replaces an earlier waiter for the same
+    /// target. `wake` is called without a lock held.
     pub fn new<T: Send + Sync + 'static>(target: &Arc<T>, wake: impl FnOnce(&T) + Send + 'static) -> Waiter {
         let weak = Arc::downgrade(target);
         let target = Weak::<T>::clone(&weak);
@@ -192,8 +192,8 @@ impl Readers {
         })
     }
 
-    /// Records that a client has found none of the remote batches that it wants now. Unread batches of its other
-    /// partitions, which it may have paused, then no longer keep it from getting memory. `has_asked` says that it has
+    /// Records that none of the remote batches that a client wants are in memory. The client may then exceed its
+    /// allowance, which unread batches of paused partitions could be filling. `has_asked` is true if the client has
     /// just requested remote batches.
     pub fn starve(self: &Arc<Self>, client: &Client, has_asked: bool) {
         if has_asked || self.has_queue.load(Ordering::Relaxed) {

@@ -1,7 +1,7 @@
 //! Cuts the downloaded ranges of a segment into pieces of whole, checked batches.
 //!
-//! A batch's checksum does not cover its offset. So offsets must rise and stay within the segment, and a batch that
-//! does not continue the one before it is accepted only once the next one is seen to begin behind it.
+//! A batch's checksum does not cover its offset, so the splitter checks that offsets increase and stay within the
+//! segment. A batch after an offset gap is accepted only once the next batch is seen to start at or after its end.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,7 +49,7 @@ pub(super) struct Splitter {
     pub(super) span: Span,
     /// Where the next batch begins in the segment.
     pub(super) position: u64,
-    /// The bytes from there on that have been downloaded.
+    /// The downloaded bytes from `position` on.
     pub(super) partial: Vec<u8>,
     /// The offset after the previous batch. `None` if `position` came from the offset index, and no batch has confirmed
     /// it yet.
@@ -93,7 +93,7 @@ impl Splitter {
         (output.pieces, result)
     }
 
-    /// Splits the partial batch and `range`, without copying more of the latter than completes the former.
+    /// Splits the partial batch followed by `range`. Copies only as much of `range` as it takes to complete the batch.
     fn join(&mut self, range: &[u8], output: &mut Output) -> Result<(), String> {
         let mut joined = std::mem::take(&mut self.partial);
         let held = joined.len();
@@ -169,7 +169,7 @@ impl Splitter {
         let is_in_order = self.previous.map_or(first <= self.span.start, |previous| previous <= first)
             && first < next
             && following.is_none_or(|following| next <= following);
-        // The objects of a restored segment may go on after its end.
+        // The log object of a restored segment may have batches beyond the segment's end offset.
         if !is_in_order || first < segment.start || (next > segment.end && segment.origin.is_none()) {
             return Err(format!("a batch at offset {first} is out of place"));
         }

@@ -11,7 +11,7 @@ use chronik_types::{ErrorCode, Offset};
 use super::memory::Reader;
 use super::{Client, Failure, Place, Readers, Source, Waiter, download};
 
-/// How often a waiting caller repeats its request, which reports again that its client is starved.
+/// The interval at which [`Readers::read`] repeats a pending request, to report again that its client is starved.
 const ASK_AGAIN: Duration = Duration::from_millis(500);
 
 /// What a client asks of a partition.
@@ -36,7 +36,7 @@ pub enum Taken {
     TooLarge,
     /// There is no batch below `upper`.
     Nothing,
-    /// The remote segments have no more batches. The local log goes on at this offset.
+    /// The remote segments have no more batches. The local log continues at this offset.
     Local(Offset),
     /// The batches are being downloaded, and the waiter will be woken.
     Pending,
@@ -46,10 +46,10 @@ pub enum Taken {
 
 /// Whole batches, the first of which may begin before the requested offset.
 pub struct Batches {
-    /// The offset after the last.
+    /// The offset after the last batch.
     pub end: Offset,
     pub size_bytes: usize,
-    /// With `read_committed`, the aborted transactions among them.
+    /// With `read_committed`, the aborted transactions that overlap the batches.
     pub aborted: Vec<AbortedTxn>,
     /// Whether the batches are smaller than `min_bytes`. The waiter will then be woken when there are more.
     pub will_grow: bool,
@@ -59,8 +59,8 @@ pub struct Batches {
 }
 
 impl Batches {
-    /// Whether [`Batches::send`] copies the batches. It does if they are in several pieces, or would keep a much larger
-    /// one in memory.
+    /// Whether [`Batches::send`] copies the batches. It copies if they span several pieces, or if a slice would keep a
+    /// much larger piece in memory.
     pub fn is_copied(&self) -> bool {
         self.is_copied
     }
@@ -93,7 +93,7 @@ enum Step {
 }
 
 impl Readers {
-    /// Returns what is in memory for `request`, and has the rest downloaded. Neither waits nor copies.
+    /// Returns the batches in memory for `request`, and starts downloading the rest. Neither waits nor copies.
     pub fn take(
         self: &Arc<Self>,
         source: &Arc<dyn Source>,

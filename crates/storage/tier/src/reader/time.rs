@@ -1,7 +1,7 @@
 //! Searches by time in remote segments (ListOffsets).
 //!
-//! The catalog selects the segment and its time index the offset from which an ordinary reader gets the batches. So a
-//! search takes its memory like a consumer, and the fetch that follows it finds its batches in memory.
+//! The catalog selects the segment, and the segment's time index gives a start offset. An ordinary reader downloads the
+//! batches from there. So a search is charged for memory like a consumer, and the next fetch finds the batches cached.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -49,7 +49,7 @@ impl Search<'_> {
         Ok(None)
     }
 
-    /// Returns the first record with the largest timestamp, of those in `spans` and `later`, which follows them.
+    /// Returns the first record with the largest timestamp, among the records in `spans` and the later record `later`.
     ///
     /// # Errors
     /// The code for the client if a remote segment or its index cannot be read.
@@ -67,8 +67,8 @@ impl Search<'_> {
                 break;
             }
             let found = match self.at_or_after(std::slice::from_ref(span), max).await? {
-                // The record with the segment's largest timestamp is outside the span, and the index cannot tell the
-                // largest of the others, so scan them.
+                // The record with the segment's largest timestamp is outside the span. The index does not give the
+                // span's own maximum, so scan the span.
                 None => self.scan(span.start, span.end, None).await?,
                 found => found,
             };
@@ -77,7 +77,8 @@ impl Search<'_> {
         Ok(best)
     }
 
-    /// Returns the first record in `[from, to)` at or after the timestamp; without one, the first with the largest.
+    /// Returns the first record in `[from, to)` at or after `timestamp`. If `timestamp` is `None`, returns the first
+    /// record with the largest timestamp.
     async fn scan(
         &self,
         mut from: Offset,

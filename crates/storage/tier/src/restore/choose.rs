@@ -1,4 +1,4 @@
-//! Chooses one lineage from the manifests of a partition, without a catalog or a replica to ask.
+//! Chooses one lineage (a consistent history of leader epochs) for a partition, using only its segments' manifests.
 //!
 //! Segments overlap because replicas roll at different offsets, and because merged and compacted segments exist beside
 //! the ones they replace. They contradict each other only after an unclean election. Then the latest leader wins.
@@ -16,7 +16,7 @@ pub struct Chosen {
     /// The segments, with ascending starts and ends. Neighbours may overlap. A segment that diverges from the lineage
     /// is cut off at that offset.
     pub segments: Vec<RemoteSegment>,
-    /// The offsets between the first segment and the last that none has.
+    /// The offset ranges between the first and the last segment that no segment covers.
     pub holes: Vec<Range<Offset>>,
     /// Whether some segment contradicts the lineage.
     pub has_conflicts: bool,
@@ -50,7 +50,7 @@ fn rank(segment: &RemoteSegment) -> impl Ord + use<> {
     (segment.epochs.last().map(|(epoch, _)| *epoch), segment.end, segment.event_time, segment.id)
 }
 
-/// Returns the offsets of each epoch. Each list of epochs adds only what lies before those of the earlier lists.
+/// Returns each epoch's offset range. Earlier lists take precedence: a later list only extends the history backwards.
 fn epoch_ranges<'a>(
     lists: impl Iterator<Item = &'a [(LeaderEpoch, Offset)]>,
     end: Offset,

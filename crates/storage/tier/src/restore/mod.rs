@@ -1,9 +1,9 @@
 //! Restores a cluster from its bucket alone (docs/design/tier-restore.md).
 //!
-//! Brokers save what the manifests lack ([`Saved`]). A restore picks one lineage of each partition's segments
-//! ([`choose`]), joins it with what the cluster had itself restored ([`Restorable`]), and enters the result into the
-//! new cluster's catalog as segments with an [`Origin`](crate::Origin). A cluster whose catalog has lost segments
-//! gets them back in the same way ([`Rebuild`]).
+//! Brokers upload the state that manifests do not have, such as topics and group offsets ([`Saved`]). For each
+//! partition, a restore picks the segments of one leader epoch history ([`choose`]). It adds any segments that the old
+//! cluster had itself restored from an earlier cluster ([`Restorable`]), and writes the result to the new cluster's
+//! catalog as segments with an [`Origin`](crate::Origin). [`Rebuild`] repairs an incomplete catalog in the same way.
 
 mod choose;
 mod objects;

@@ -1,7 +1,7 @@
 //! The objects that hold the saved state: `.chronik/saved/<cluster>/<broker>-<sequence>.json.zst`.
 //!
 //! No object is overwritten, so a write that lands late replaces nothing. A broker writes a new object, then deletes
-//! those that it has merged into it.
+//! the older objects whose content the new one includes.
 
 use chronik_types::{NodeId, SortedMap};
 
@@ -16,8 +16,8 @@ pub(super) const ATTEMPTS_MAX: usize = 5;
 /// The name of an object with saved state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SavedObject {
-    /// `<cluster id>.<id of __remote_log_metadata>`. The second part tells a cluster from one that was formatted with
-    /// the same id to replace it.
+    /// `<cluster id>.<id of __remote_log_metadata>`. The second part distinguishes a cluster from a replacement that
+    /// was formatted with the same cluster id.
     pub cluster: String,
     pub broker: NodeId,
     pub sequence: u64,
@@ -60,7 +60,7 @@ pub async fn list_saved(bucket: &Bucket, cluster: Option<&str>) -> Result<Vec<Sa
 /// Returns what each cluster under the bucket's prefix has saved, by [`SavedObject::cluster`].
 ///
 /// # Errors
-/// The store fails, or an object is damaged: without it, deleted records could return.
+/// The store fails, or an object is damaged. Skipping a damaged object could bring back deleted records.
 pub async fn load(bucket: &Bucket) -> Result<SortedMap<String, Saved>, Error> {
     let mut clusters: SortedMap<String, Saved> = SortedMap::new();
     let mut merged = Vec::new();

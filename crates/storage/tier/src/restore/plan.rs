@@ -1,7 +1,7 @@
 //! Decides what the catalog of a restored partition must hold, and which records get it there.
 //!
-//! The decision depends only on the bucket and on what the partition has now, so it can be repeated after an
-//! interruption, and repeating it follows the bucket.
+//! The decision depends only on the bucket and on the partition's current state. So it can be repeated after an
+//! interruption, and a repeat picks up any changes in the bucket.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ pub struct Restorable {
     pub end: Offset,
     /// The segments in ascending order, each with an origin.
     pub segments: Vec<RemoteSegment>,
-    /// The offsets before `start` that the bucket lacks although they are not known to be deleted.
+    /// The offsets before `start` that cannot be restored, although they are not known to be deleted.
     pub missing: Option<Range<Offset>>,
     /// Whether the bucket has records before a hole. A log that begins at `start` leaves them out.
     pub has_hole: bool,
@@ -45,7 +45,7 @@ pub enum Obstacle {
     Closed,
 }
 
-/// The records for the catalog. Those that belong together are in one list, and must be in one batch.
+/// The records to write to the catalog. Each inner list must be written as one batch.
 #[derive(Debug, Default)]
 pub struct Step {
     pub additions: Vec<Vec<Record>>,
@@ -80,7 +80,7 @@ impl Restorable {
         let mut segments = reduce(all);
         let first = segments.first().map(|segment| segment.start);
         let wanted = saved_start.or(first).unwrap_or(Offset::ZERO);
-        // A log has no holes, so only what follows the last one can be served.
+        // A log cannot have holes, so only the segments after the last hole can be served.
         let start =
             holes(&segments).last().map(|hole| hole.end).or(first).map_or(wanted, |at| at.max(wanted));
         let has_hole = segments.iter().any(|segment| wanted < segment.end && segment.end < start);
@@ -161,8 +161,8 @@ fn placeholder(partition: &PartitionId, start: Offset) -> RemoteSegment {
     }
 }
 
-/// Returns the log start and the end that a read-only partition gets from its finished segments, which ascend by start,
-/// and the segment that ends there; none if the range is empty.
+/// Returns the offset range that a read-only partition gets from its restored segments, and the range's last segment
+/// (`None` if the range is empty). `finished` must be sorted by start offset.
 pub fn restored_range<'a>(
     start: Offset,
     finished: impl Iterator<Item = &'a Arc<RemoteSegment>>,

@@ -1,8 +1,8 @@
-//! Decides what a partition's catalog lacks of the segments in the bucket.
+//! Decides which segments in the bucket must be added to a partition's catalog.
 //!
-//! A segment is entered only if it has offsets of the log that no readable segment of the catalog has in the same
-//! leader epoch. All lineages are entered, because each replica picks its own. Nothing is entered below the log's
-//! start, and no object is ever marked for deletion.
+//! A segment is added only if it has an (epoch, offset) pair that no readable segment in the catalog has. Segments from
+//! conflicting leader epoch histories are all added, because each replica selects the ones that match its own log.
+//! Nothing is added below the log start offset, and no object is ever marked for deletion.
 
 use std::ops::Range;
 
@@ -18,7 +18,7 @@ use crate::{Origin, PartitionId, Record, RemoteSegment, SegmentId, SegmentState}
 pub struct Rebuild {
     /// The segments to add, in the order in which they must be added: of two that overlap, the later one is read.
     pub additions: Vec<RemoteSegment>,
-    /// Restored segments whose objects are gone, and whose offsets others have.
+    /// Restored segments whose objects are gone, and whose offsets are covered by other segments.
     pub removals: Vec<RemoteSegment>,
 }
 
@@ -78,8 +78,8 @@ impl Ancestor {
 }
 
 impl Rebuild {
-    /// Plans for a log that begins at `start`. `known` is its catalog, in any state, and `gone` names those of them
-    /// whose objects the bucket lacks. `found` are the segments in the bucket.
+    /// Plans for a log that begins at `start`. `known` are the segments in its catalog, in any state. `gone` are the
+    /// ids of known segments that are missing from the bucket. `found` are the segments in the bucket.
     pub fn plan(
         start: Offset,
         known: &[RemoteSegment],
@@ -91,8 +91,8 @@ impl Rebuild {
         finished().filter(|segment| !gone.contains(&segment.id)).for_each(|segment| held.add(segment));
         let ids: SortedSet<SegmentId> = known.iter().map(|segment| segment.id).collect();
         found.retain(|segment| !ids.contains(&segment.id) && !held.covers(segment, start));
-        // Add this cluster's own segments last, whatever their timestamps, so that its merged or compacted ones replace
-        // those that it was restored with.
+        // Add this cluster's own segments last, whatever their timestamps, so that merged or compacted segments take
+        // precedence over the restored segments that they replace.
         found.sort_unstable_by_key(|segment| (segment.origin.is_none(), segment.event_time, segment.id));
         for segment in &found {
             held.add(segment);
@@ -106,7 +106,7 @@ impl Rebuild {
         Rebuild { additions: found, removals: finished().filter(is_replaced).cloned().collect() }
     }
 
-    /// Returns the records for the catalog. Those of one list must be in one batch.
+    /// Returns the records for the catalog. Each list must be written as one batch.
     pub fn records(&self, now: Millis) -> impl Iterator<Item = Vec<Record>> {
         let additions = self.additions.iter().map(move |segment| addition(segment, now));
         additions.chain(self.removals.iter().map(move |segment| removal(segment, now)))

@@ -43,7 +43,7 @@ impl TryFrom<String> for Id {
 /// What one broker has saved, or the merge of several.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Saved {
-    /// When it was saved, in milliseconds since the epoch. Only for display.
+    /// When it was saved, in milliseconds since the epoch. A recovery takes start offsets from the latest state.
     pub time: i64,
     pub topics: Topics,
     /// The partitions of tiered topics that do not begin at 0 or were restored, by topic and index.
@@ -66,7 +66,7 @@ pub struct Topics {
     /// The settings of each group that has any.
     #[serde(default)]
     pub group_settings: SortedMap<String, SortedMap<String, String>>,
-    /// The cluster has handed out no producer id at or above this one.
+    /// An exclusive upper bound on the producer ids that the cluster has allocated.
     #[serde(default)]
     pub producer_ids_end: Option<i64>,
     /// The name of the topic that holds the schemas, if there is one.
@@ -77,11 +77,11 @@ pub struct Topics {
 }
 
 /// A summary of the metadata that is not saved, so that a restore can say what it does not bring back. Credentials and
-/// ACLs are not saved, because whoever can read or write the bucket must not gain rights by that.
+/// ACLs are not saved, because access to the bucket must not grant access to the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Unsaved {
-    /// The number of items, by the word of their [`chronik_config::StateKind`].
+    /// The number of items of each [`chronik_config::StateKind`], keyed by the kind's name.
     pub counts: SortedMap<String, usize>,
     /// The keys that are set dynamically, for the cluster or for a broker.
     pub broker_settings: SortedSet<String>,
@@ -234,7 +234,7 @@ impl Saved {
     }
 
     /// # Errors
-    /// The object `key` is `Damaged`, and may be replaced. It is `Refused` if it has a newer format.
+    /// `Damaged` if the bytes cannot be decoded; the object may then be replaced. `Refused` if the format is newer.
     pub fn decode(key: &str, bytes: &[u8]) -> Result<Saved, Error> {
         decode(key, bytes)
     }

@@ -14,7 +14,7 @@ use super::objects::{ATTEMPTS_MAX, SUFFIX};
 use super::saved::{decode, encode};
 use crate::bucket::{Bucket, Error, OWN_FOLDER};
 
-/// The last record of each key of the registry's topic. Keys and values are JSON, and so text.
+/// The last record for each key in the registry's topic. Keys and values are JSON, so they are stored as strings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedSchemas {
     pub records: SortedMap<String, SavedRecord>,

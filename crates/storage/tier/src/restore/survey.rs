@@ -34,14 +34,15 @@ pub struct Survey<'a> {
 
 /// How the bucket differs from a partition's catalog.
 pub struct InBucket {
-    /// The partition's own segments that the catalog lacks, and all of the topics that it was restored from.
+    /// The partition's own segments that are missing from the catalog, plus the segments inherited from the topics that
+    /// it was restored from.
     pub unknown: Vec<RemoteSegment>,
     /// The segments of the catalog that were not listed.
     pub gone: SortedSet<SegmentId>,
 }
 
 impl<'a> Survey<'a> {
-    /// Creates a survey. `saved` names the topics from which partitions were restored.
+    /// Creates a survey. `saved` identifies the topics from which partitions were restored.
     pub fn new(bucket: &'a Bucket, is_by_topic: bool, saved: Saved) -> Self {
         Survey {
             bucket,
@@ -53,7 +54,7 @@ impl<'a> Survey<'a> {
         }
     }
 
-    /// Uses a listing of the bucket's own prefix, for one topic or for all, that the caller has already.
+    /// Reuses a listing of the bucket's own prefix that the caller already has, for one topic or for all.
     #[must_use]
     pub fn with_listing(mut self, topic: Option<&str>, listing: Listing) -> Self {
         self.listings
@@ -135,7 +136,7 @@ fn by_partition(listing: Listing) -> ByPartition {
 /// each other.
 ///
 /// # Errors
-/// That index is needed, and is unreadable or damaged.
+/// The segments conflict, and the newest segment's leader epoch index is unreadable or damaged.
 pub async fn choose_in(bucket: &Bucket, segments: &[RemoteSegment]) -> Result<Vec<RemoteSegment>, Error> {
     let chosen = choose(segments, &[]);
     if !chosen.has_conflicts {

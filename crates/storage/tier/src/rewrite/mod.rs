@@ -1,4 +1,4 @@
-//! Plans the replacement of remote segments by merged or compacted ones (docs/design/tier-rewrites.md). Pure.
+//! Plans the replacement of remote segments by merged or compacted ones (docs/design/tier-rewrites.md). Does no I/O.
 //!
 //! A replacement is an ordinary upload that covers the offsets of older segments. Look-ups prefer it because it has
 //! finished later, and the older ones are deleted after a delay.
@@ -13,13 +13,14 @@ use chronik_types::{LeaderEpoch, Millis, Offset, SortedSet};
 
 use crate::{Lineage, RemoteSegment, Segments, Span};
 
-/// The most segments that one replaces, which bounds the number of requests for it.
+/// The maximum number of segments that are merged into one. This bounds the number of store requests per merge.
 const INPUTS_MAX: usize = 64;
 /// A merged segment spans at most this share of the topic's retention, by time and by size.
 const RETENTION_DIVISOR: u64 = 10;
 const WINDOW_MS_MAX: u64 = 86_400_000;
 
-/// Returns the remote part of a log. The first span begins with its segment, since a log can start within a batch.
+/// Returns the spans of a log's remote part. The first span is extended back to its segment's start, since the log
+/// start offset can lie within a batch.
 pub fn spans(segments: &Segments, lineage: &Lineage) -> Vec<Span> {
     let mut spans: Vec<Span> = segments.spans(lineage, lineage.start).collect();
     if let Some(first) = spans.first_mut().filter(|first| first.start == lineage.start) {
@@ -75,7 +76,7 @@ impl MergeLimits {
     /// Chooses the oldest run of spans to merge. A run waits until nothing more can join it, so most bytes are copied
     /// once. No input has more than half of the bytes, so each copy at least doubles the segment that a byte is in.
     pub fn plan(self, spans: &[Span], now: Millis) -> Merge {
-        // Retention goes from the front, so a segment expires with the newest record up to its end.
+        // Retention deletes in offset order, so a segment expires only when the newest record in or before it does.
         let windows = spans.iter().scan(i64::MIN, |newest, span| {
             *newest = span.segment.max_timestamp.0.max(*newest);
             Some(newest.div_euclid(self.window_ms))
@@ -128,7 +129,8 @@ fn run_end(spans: &[Span], from: usize, bytes_max: u64, joins: impl Fn(usize) ->
     from + 1 + (from + 1..spans.len()).take_while(fits).count()
 }
 
-/// Whether span `at` can be in a segment that begins with span `from`: indexes hold offsets in 31 bits.
+/// Whether span `at` can join a segment that begins with span `from`. It must be adjacent to the previous span, and its
+/// offsets must fit the 31 bits that an index entry has for a relative offset.
 fn can_follow(spans: &[Span], from: usize, at: usize) -> bool {
     spans[at - 1].end == spans[at].start && spans[at].end.0 - spans[from].start.0 <= i64::from(i32::MAX)
 }

@@ -22,7 +22,7 @@ pub enum Operation {
     Rename,
     /// `remove_file`, `remove_dir_all`.
     Remove,
-    /// A read of a file's content. Not counted as a mutating operation: only a fault that names `Read` matches it.
+    /// A read of a file's content. Not counted as a mutating operation: only a fault that specifies `Read` matches it.
     Read,
 }
 

@@ -42,7 +42,7 @@ fn put(content: &mut Vec<u8>, at: usize, bytes: &[u8]) {
     content[at..at + bytes.len()].copy_from_slice(bytes);
 }
 
-/// Truncates `content`, or extends it with zeros. Without optimization, `Vec::resize` writes the zeros one by one.
+/// Truncates `content`, or extends it with zeros. Avoids `Vec::resize`, which is slow in unoptimized builds.
 fn resize(content: &mut Vec<u8>, len: usize) {
     content.truncate(len);
     content.append(&mut vec![0; len - content.len()]);

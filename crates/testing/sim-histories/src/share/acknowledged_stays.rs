@@ -1,5 +1,5 @@
-//! An acknowledgement that succeeded is never undone (KIP-932). An accepted or rejected record does not come again, and
-//! a released one comes only with a higher delivery count.
+//! A successful acknowledgement is never undone (KIP-932). An accepted or rejected record is never redelivered, and a
+//! released record is redelivered only with a higher delivery count.
 //!
 //! This applies to every fetch that is sent after the acknowledgement's response, unless the fetch goes to a leader of
 //! an older epoch. Such a leader may still deliver from memory, as in Kafka.

@@ -1,8 +1,8 @@
 //! Only a delivery uses up an attempt, and no record gets more than `share.delivery.count.limit` (KIP-932).
 //!
 //! A fetch whose response is lost may cost each record of its partitions one attempt, at some time before the broker's
-//! end of the connection closes. A fetch that is answered costs only the records that it delivers: one that is
-//! throttled or fails costs nothing. Counts may fall when the leader changes, since acquiring a record is not stored.
+//! end of the connection closes. An answered fetch costs an attempt only for the records that it delivers, so a
+//! throttled or failed fetch costs nothing. Counts may fall after a leader change, since acquisitions are not stored.
 
 use std::time::Duration;
 

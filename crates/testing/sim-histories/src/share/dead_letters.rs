@@ -2,7 +2,7 @@
 //!
 //! It holds no marker, no aborted record that the group must not see, and no accepted record. A copy has the record's
 //! key and value. A dead letter may be written more than once, and a record that compaction or DeleteRecords has
-//! removed needs none.
+//! removed needs no dead letter.
 
 use chronik_types::SortedSet;
 
@@ -16,16 +16,16 @@ const INVARIANT: &str = "dead letters";
 /// A record of the dead-letter queue.
 #[derive(Clone, Debug)]
 pub struct DeadLetter {
-    /// The group that its headers name.
+    /// The share group, from the headers.
     pub group: String,
-    /// The source record that its headers name.
+    /// The partition and offset of the source record, from the headers.
     pub position: Position,
     /// The record itself.
     pub content: Content,
 }
 
 impl DeadLetter {
-    /// Reads the headers of a dead letter. Returns `None` if one is missing, or if they name another topic.
+    /// Parses the headers of a dead letter. Returns `None` if a header is missing or the source topic is not `topic`.
     pub fn parse(topic: &str, content: &Content) -> Option<DeadLetter> {
         let header = |name: &str| {
             let name = format!("__dlq.errors.{name}");

@@ -90,7 +90,7 @@ pub struct Acknowledgement {
 pub struct Trail {
     /// Its deliveries, in the order in which they arrived.
     pub deliveries: Vec<Delivery>,
-    /// Its acknowledgements, without renewals and without those that were refused.
+    /// Its acknowledgements, except renewals and acknowledgements that the broker refused.
     pub acknowledgements: Vec<Acknowledgement>,
 }
 
@@ -138,8 +138,8 @@ impl History {
         self.trails.get(&position).unwrap_or(&UNSEEN)
     }
 
-    /// Returns the records that the group must finish: those that it may read, from its start on, and that neither
-    /// compaction nor DeleteRecords can have removed.
+    /// Returns the records that the group must finish. These are the records visible to it from its start offset on,
+    /// except records that compaction or DeleteRecords may have removed.
     pub(super) fn owed<'a>(&'a self, logs: &'a [Log]) -> impl Iterator<Item = Position> + 'a {
         (0..).zip(logs).flat_map(move |(partition, log)| {
             let start = self.start(partition, log);

@@ -1,6 +1,6 @@
 //! A member receives what the log holds (KIP-932): the same key, value, headers and timestamp at the same offset.
 //!
-//! An acquired offset comes without a record only if it is a marker or can have been removed. A `read_committed` group
+//! An acquired offset may have no record only if it is a marker or may have been removed. A `read_committed` group
 //! receives no record of an aborted transaction.
 
 use super::history::History;

@@ -1,6 +1,6 @@
 //! The three places where an operator hears of trouble: `doctor`, the health page, and the alert rules.
 //!
-//! `chronik cluster status` stands in for the console's health page, which uses the same logic. An alert rule counts as
+//! `chronik cluster status` is run instead of the console's health page, which uses the same logic. A rule counts as
 //! firing as soon as its condition holds, without its `for` period. Only the rules about the nodes' own state are
 //! evaluated. `doctor` checks neither Prometheus' scrapes nor consumer lag, and only warns about records that a
 //! schedule's target rejects.
@@ -14,7 +14,7 @@ use crate::operator::Operator;
 use crate::site::User;
 
 const RULES: &str = include_str!("../../../../../deploy/prometheus/alerts.yml");
-/// Caps the threshold of a rule on an age, in seconds, so that the rule can fire within a short run.
+/// The cap, in seconds, on the thresholds of age-based rules, so that those rules can fire within a short run.
 const AGE_MAX: f64 = 10.0;
 /// The kinds of `doctor` findings that concern the machine it runs on, and not the cluster.
 const OF_MACHINE: [&str; 2] = ["limits", "configuration"];

@@ -1,4 +1,5 @@
-//! Determines which individual records an [`Excuse`] applies to.
+//! Determines which records an [`Excuse`] applies to. An excuse is an operator action or a fault that permits a record
+//! to be lost, repeated or reordered, so that the checks must not report the difference.
 
 use chronik_config::TableMode;
 use chronik_types::{NodeId, SortedMap, SortedSet, TopicId};
@@ -8,7 +9,7 @@ use crate::ledger::{Job, Ledger, Sent};
 use crate::operator::Operator;
 use crate::settings::Level;
 
-/// The excuses by which a record may leave its topic.
+/// The excuses that permit a record to disappear from its topic.
 pub(super) const REMOVALS: [Excuse; 6] =
     [Excuse::Expire, Excuse::Trim, Excuse::Compact, Excuse::Lose, Excuse::Delete, Excuse::Tear];
 

@@ -1,5 +1,5 @@
-//! With `chronik.share.order=key`, no record is delivered after a later one of its key, and no two records of a key are
-//! locked at the same time, even by different leaders.
+//! Checks key order in share groups (queues). With `chronik.share.order=key`, records with the same key are delivered
+//! in offset order, and no two of them are locked at the same time, even by different leaders.
 
 use anyhow::{Result, bail, ensure};
 use chronik_types::SortedMap;

@@ -2,7 +2,7 @@
 //!
 //! 1. While the operator's changes are still in place, anything that is not served must raise the alarms.
 //! 2. Once the changes are undone, everything is served within a bounded time.
-//! 3. Every acknowledged record is still there, unless an operator's command gave an excuse for its loss.
+//! 3. Every acknowledged record is still there, unless there is an *excuse*: a command or fault that permits its loss.
 //! 4. Every standby cluster has the same records.
 //! 5. No alarm is raised.
 //!
@@ -112,7 +112,7 @@ impl Operator {
         })
     }
 
-    /// Describes a client without a successful cycle since `since`, whose latest error is not tolerated.
+    /// Describes a client that has not been served since `since`, unless `tolerates` accepts its latest error.
     pub(crate) fn waiting_clients(
         &self,
         since: Duration,
@@ -129,7 +129,7 @@ impl Operator {
         })
     }
 
-    /// Describes a partition that is not served, or lacks a replica.
+    /// Describes a partition that is unavailable or under-replicated, if there is one.
     pub(crate) fn partition_trouble(&mut self) -> Option<String> {
         match self.client.all_topics() {
             Ok(topics) => self.topics = topics,
@@ -142,7 +142,7 @@ impl Operator {
         })
     }
 
-    /// Gives the excuses that follow from the settings of this round.
+    /// Records the excuses that this round's settings imply, such as data loss under a short retention.
     pub(crate) fn settings_excuse(&mut self) {
         let is_short: fn(&str) -> bool =
             |value| value.parse().is_ok_and(|limit: i64| (0..TIME_MAX_MS).contains(&limit));

@@ -1,5 +1,6 @@
 //! Checks share groups (queues). Each must finish every record within a bounded time, must deliver each record before
-//! finishing it, and must write a dead letter for each rejected record.
+//! finishing it, and must write a dead letter for each rejected record. A violation is tolerated only if an operator
+//! action or a fault explains it, which is recorded as an `Excuse`.
 
 use std::time::Duration;
 
@@ -18,7 +19,7 @@ use crate::settings::Level;
 const ATTEMPTS: usize = 5;
 const ATTEMPTS_MIN: usize = 2;
 
-/// Keeps the records that each of `others` has in the same partition.
+/// Removes from `logs` every record that is missing from one of the `others` logs of the same partition.
 fn retain_common(logs: &mut [Log], others: &[Log]) {
     for log in logs {
         for other in others.iter().filter(|other| other.partition == log.partition) {
@@ -89,8 +90,8 @@ impl Operator {
     }
 
     /// Waits until the queue has finished all records in `logs`. The timeout is extended once if the queue was still
-    /// advancing shortly before it. A slow worker blocks an ordered queue for seconds at a time, so a long backlog can
-    /// need that.
+    /// advancing shortly before it expired. A slow worker blocks an ordered queue for seconds at a time, so a long
+    /// backlog can need the extra time.
     fn wait_until_finished(&mut self, job: &Job, logs: &[Log]) -> Result<()> {
         let mut position = String::new();
         let advanced = std::cell::Cell::new(self.now());
@@ -113,7 +114,7 @@ impl Operator {
     }
 
     fn check_finished(&mut self, job: &Job, logs: &[Log]) -> Result<()> {
-        // End the current backoffs, because one may still be running with a long duration that has been undone since.
+        // End the current backoffs. A backoff may have begun under a long duration setting that has since been undone.
         let asked = self.settings.asked.get(&Level::Group(job.group.clone()));
         if asked.into_iter().flatten().any(|(key, _)| key.starts_with("chronik.share.retry.")) {
             self.act(&format!("chronik group deliver {} --all", job.group))?;

@@ -1,5 +1,6 @@
 //! Checks that every record that was acknowledged or read stays readable: at its offset, exactly once, and with the
-//! same bytes. A transaction stays readable as a whole.
+//! same bytes. A transaction stays readable as a whole. A difference is tolerated only if an operator action or a fault
+//! explains it, which is recorded as an `Excuse`.
 
 use std::time::Duration;
 
@@ -96,7 +97,7 @@ impl Operator {
         Ok(())
     }
 
-    /// Reads a topic from its leaders, once they answer.
+    /// Reads a topic from its leaders, retrying until they answer.
     pub(crate) fn read(&mut self, topic: &str) -> Result<(TopicId, Vec<Log>)> {
         self.within(BOUND, |operator| operator.read_topic(topic, false))
     }

@@ -1,5 +1,5 @@
-//! Recovers the quorum from the metadata in a backup. The brokers either keep their current disks or get those of the
-//! backup. The steps are those of docs/operate/disaster-recovery.md.
+//! Recovers the quorum from the metadata in a backup, following docs/operate/disaster-recovery.md. The brokers either
+//! keep their current disks or get the backup's disks. To *excuse* a record is to tell the checks that it may be lost.
 //!
 //! The cluster must then serve every record that a disk or the bucket has. Until the operator confirms the recovery, no
 //! record, row or object may be deleted, whatever the recovered settings say. Anything that is deleted right after the
@@ -157,8 +157,8 @@ impl Operator {
         self.check_restored_tables(&tables)
     }
 
-    /// Returns the topics with partitions that the backup's metadata lacks, and of which a disk or the bucket has
-    /// records. Those records may be lost only if `--confirm` lists their topic.
+    /// Returns the topics that have records, on a disk or in the bucket, in partitions unknown to the backup's
+    /// metadata. Those records may be lost only if `--confirm` lists their topic.
     fn unknown_to(
         &mut self,
         backup: &Backup,
@@ -220,7 +220,7 @@ impl Operator {
         }
     }
 
-    /// Lets the records of a topic for which `is_lost` holds be lost. Transactions in their partitions may lose their
+    /// Excuses the loss of the topic's records that match `is_lost`. Transactions in their partitions may lose their
     /// markers. If the topic is `__transaction_state`, every transaction that has not committed may be torn.
     fn lose_records(&mut self, topic: &Topic, word: &str, is_lost: impl Fn(&Sent) -> bool) {
         self.excuses.lose_named(&topic.name, word);
@@ -295,7 +295,7 @@ impl Operator {
         self.lost_dirs.clone_from(&backup.lost_dirs);
     }
 
-    /// Excuses the records that only one node has had, and not the bucket.
+    /// Excuses the records whose only copy was on `node`: it was the only replica, and they were not uploaded.
     fn excuse_only_copies(&mut self, node: NodeId, uploaded: &Uploaded) {
         const WORD: &str = "the disk with the only copy is lost";
         for topic in self.topics.clone() {
@@ -317,8 +317,8 @@ impl Operator {
         }
     }
 
-    /// Stops the mirrors that reappear because the recovered metadata predates a cut-over. Each first gets time to do
-    /// harm.
+    /// Stops the mirrors that reappear because the recovered metadata predates a cut-over. Each mirror is first left
+    /// running for a while, so that the checks would notice if it deleted anything.
     fn stop_former_mirrors(&mut self) -> Result<()> {
         for source in self.standbys.keys().cloned().collect::<Vec<_>>() {
             if self.order(&format!("mirror describe {source}")).is_ok() {
@@ -496,7 +496,7 @@ impl Operator {
         Ok(self.client.block_on(store.list(""))?)
     }
 
-    /// Returns the start of each tiered partition, with the end of its folder's name in the bucket.
+    /// Returns, for each tiered partition, the suffix of its folder name in the bucket and its log start offset.
     fn tiered_starts(&mut self) -> Result<Vec<(String, i64)>> {
         let mut starts = Vec::new();
         for topic in self.topics.clone() {

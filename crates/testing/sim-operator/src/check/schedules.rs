@@ -1,6 +1,6 @@
-//! Checks schedules. A committed record is pending until it is due, and is then in the target topic. It arrives once,
-//! never early, unchanged, in its key's partition, and after the earlier records with the same due time. An aborted,
-//! replaced or cancelled record is neither pending nor in the target.
+//! Checks schedules: topics that hold each record until it is due, and then deliver it to a target topic. A committed
+//! record arrives once, never early, unchanged, in its key's partition, and after the earlier records with the same due
+//! time. An aborted, replaced or cancelled record is neither pending nor in the target.
 //!
 //! Some records are due long after the run. They show that a record in the far future does not block the others.
 
@@ -28,7 +28,7 @@ const ROUNDING_MS: i64 = 3;
 /// The timeout for listing pending records, which equals the broker's own. With the smallest buffer, each pending
 /// record may take a request to the object store.
 const LIST_TIMEOUT: Duration = Duration::from_secs(10);
-/// The settings with which a target may refuse an ordinary record, each with the broker's key.
+/// The topic settings that can make a target reject an ordinary record, each with the equivalent broker setting.
 const LIMITS: [[&str; 2]; 5] = [
     ["max.message.bytes", "message.max.bytes"],
     ["segment.bytes", "log.segment.bytes"],
@@ -66,7 +66,7 @@ impl Operator {
         self.settings.constant(&Level::Topic(schedule.to_owned()), TARGET, "") == Some(target)
     }
 
-    /// Describes a schedule that has got records since `since`, and has no target for them.
+    /// Describes a schedule that has received records since `since` although its target topic does not exist.
     pub(super) fn schedule_trouble(&self, since: Duration) -> Option<String> {
         self.ledger.lock().clients.iter().filter(|client| client.served >= since).find_map(|client| {
             let Job { topic, target, .. } = &client.job;
@@ -106,7 +106,8 @@ impl Operator {
         Ok(())
     }
 
-    /// Excuses the records that a topic has taken while it may not have been a schedule. Returns whether it is one now.
+    /// Exempts from delivery the records written while the topic may not have been a schedule. Returns whether the
+    /// topic is a schedule now.
     fn excuse_unscheduled(&mut self, schedule: &str, target: &str) -> Result<bool> {
         let level = Level::Topic(schedule.to_owned());
         let has_target =
@@ -375,7 +376,7 @@ impl Judge<'_> {
         }
     }
 
-    /// Returns the records that have the id of `record`, and may be behind it in its partition.
+    /// Returns the records that have the id of `record`, and may come after it in its partition.
     fn successors<'a>(&'a self, record: &'a Scheduled) -> impl Iterator<Item = &'a Scheduled> {
         self.ledger.scheduled.iter().filter(move |other| {
             let offsets = other.sent.offset.zip(record.sent.offset);
@@ -429,7 +430,7 @@ impl Judge<'_> {
                     || self.excuses.floor(self.target, log.partition) > 0)
         };
         let Sent { key, round, .. } = &record.sent;
-        // The cleaner removes the records without a key, which the target took before it was compacted.
+        // The cleaner removes records without a key. The target may have accepted some before compaction was enabled.
         let is_cleaned = key.is_empty() && self.excuses.covers(Excuse::Compact, self.target, *round);
         is_cleaned || self.excuses.may_have_lost(self.target, *round) || self.logs.iter().any(is_trimmed)
     }

@@ -1,7 +1,8 @@
 //! Checks the rows of tables. At each commit, a table reflects every committed record below its next offsets exactly
 //! once, and none above them. An upsert table has the last record of each key. The next offsets never go back.
 //!
-//! A table may differ from its topic only where it records a gap, and every gap needs an [`Excuse`].
+//! A table may differ from its topic only where it records a gap. Every gap needs an [`Excuse`]: an operator action or
+//! a fault that explains it.
 
 use anyhow::{Result, bail, ensure};
 use chronik_types::{SortedMap, SortedSet};
@@ -22,7 +23,7 @@ pub(super) struct Judge<'a> {
     topic: &'a str,
     /// The topic's current contents; empty if they are unknown.
     logs: &'a [Log],
-    /// The records of the ledger that are certain to be in the topic, or to have been.
+    /// The records from the ledger that were certainly committed to the topic, even if they have since been removed.
     committed: Vec<Due<'a>>,
     gaps: SortedSet<Gap>,
     /// The lowest offset of each partition that has had a row.
@@ -49,7 +50,7 @@ impl Due<'_> {
     }
 }
 
-/// Whether a row has a record's value, or the string behind its schema id and length.
+/// Whether a row holds a record's value, either verbatim or without the schema id and length prefix.
 fn has_value(row: &Row, value: Option<&[u8]>) -> bool {
     match (row.value.as_deref(), value) {
         (Some(own), Some(framed @ [0, _, _, _, _, length, rest @ ..])) => {
@@ -326,7 +327,7 @@ impl<'a> Judge<'a> {
         Ok(())
     }
 
-    /// Whether the table may have read an abort marker for a record, which the topic has then lost. The producer's
+    /// Whether the table may have read the record's abort marker before the topic lost that marker. The producer's
     /// next commit makes such a record visible to consumers.
     fn has_lost_abort(&self, sent: &Sent, partition: i32, offset: i64) -> bool {
         sent.transaction.is_some()

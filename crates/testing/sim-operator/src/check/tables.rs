@@ -141,7 +141,7 @@ impl Operator {
         Ok(wanted)
     }
 
-    /// Gives the excuses that follow from the tables' settings in this round.
+    /// Records which differences between a table and its topic this round's table settings permit.
     fn tables_excuse(&mut self) {
         let levels = self.settings.checked.keys().chain(self.settings.asked.keys());
         for level in levels {
@@ -235,8 +235,8 @@ impl Operator {
         if self.may_have_lost_tables() {
             return Ok(());
         }
-        // After a loss of records, a table seems to have caught up until it notices the loss. A difference is then
-        // retried.
+        // If the topic has lost records, the table seems caught up until it notices the loss. So in that case a
+        // mismatch is retried instead of failing the check at once.
         let may_be_ahead = [Excuse::Lose, Excuse::Restore].iter().any(|it| self.excuses.has(*it, topic));
         let settled = Judge::new(&ledger, &self.excuses, table, &one.logs).check_settled(view);
         if may_be_ahead { settled } else { settled.map_err(for_good) }?;

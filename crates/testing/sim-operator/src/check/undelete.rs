@@ -36,8 +36,8 @@ impl Operator {
         let finished = self.within(BOUND, Operator::finished)?;
         self.insist(&format!("topic delete {topic} --execute"))?;
         self.client.sleep(REGRET_TIME);
-        // The option is needed because a queue may have finished records beyond an unfinished one, and that state is
-        // lost.
+        // `--accept-offset-loss` is needed because a queue may have finished records after an unfinished record, and
+        // an undelete loses that state.
         self.insist(&format!("topic undelete {topic} --accept-offset-loss"))?;
         let id = self.within(BOUND, |operator| {
             operator.topics = operator.client.all_topics()?;

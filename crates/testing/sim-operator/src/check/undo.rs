@@ -59,8 +59,8 @@ impl Operator {
                 changes.retain(|(key, _)| key != CONSENT);
                 changes.push((CONSENT.to_owned(), None));
             }
-            // A feature that was switched since may make the former value invalid. In that case, remove the override
-            // instead.
+            // A feature that was enabled or disabled in this round may make the former value invalid. In that case,
+            // remove the override instead.
             let removals = changes.iter().map(|(key, _)| (key.clone(), None)).collect();
             if !changes.is_empty()
                 && !self.act(&level.step(&changes))?
@@ -167,8 +167,8 @@ impl Operator {
         Ok(())
     }
 
-    /// Applies the documented remedies for data that the operator's commands have given up. A remedy is applied only if
-    /// such a command was run.
+    /// Applies the documented remedies for the data loss that the operator's commands may have caused. Each remedy is
+    /// applied only if a command that calls for it was run.
     pub(super) fn remedy(&mut self) -> Result<()> {
         self.restart_for_disks()?;
         self.settings_excuse();

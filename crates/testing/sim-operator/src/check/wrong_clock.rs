@@ -10,7 +10,7 @@ use crate::ledger::Failure;
 use crate::operator::Operator;
 
 const DAY_MS: i64 = 86_400_000;
-/// Long enough for the nodes to compare their clocks, and for a check for what has expired.
+/// Long enough for the nodes to compare their clocks, and for their periodic expiry checks to run.
 const NOTICING_TIME: Duration = Duration::from_secs(3);
 
 impl Operator {

@@ -3,7 +3,7 @@
 use super::{Draw, Values};
 use crate::operator::{Focus, Operator};
 
-/// Settings that only the backup has. They must not act before the recovery is confirmed.
+/// Settings that only the backup has. They must not take effect before the recovery is confirmed.
 const STALE: [&str; 4] = [
     "retention.ms=8000",
     "retention.bytes=3000",
@@ -47,7 +47,7 @@ impl Draw {
         true
     }
 
-    /// Takes a backup of the standby that the applications are about to move to, if this seed has one.
+    /// Schedules a backup of the standby that the applications are about to move to, if this seed has an accident.
     pub(super) fn back_up_standby(&mut self, operator: &Operator, name: &str) {
         if self.accident(operator).is_some() {
             self.due.extend(["check".to_owned(), format!("at {name} backup")]);

@@ -147,7 +147,7 @@ const EXCUSED: &[(&str, &str)] = &[
     ("strimzi", "it needs no cluster"),
 ];
 
-/// Returns the table of actions, plus an action of weight 0 for each command that the table lacks.
+/// Returns the table of actions, plus an action of weight 0 for each command in neither `ACTIONS` nor `EXCUSED`.
 ///
 /// # Errors
 /// A command requires an argument of an unknown kind.

@@ -2,9 +2,9 @@
 
 use chronik_config::{BalanceConfig, Key, Kind, MirrorConfig, Scope, Support, UpdateMode, Valid, keys};
 
-/// Returns each dynamic key at each level where it can be set. A key that needs a feature which Chronik lacks is left
-/// out, since no value of it is accepted. So are the keys of mirrors, which need a second cluster: the scenario
-/// `mirror` sets them.
+/// Returns each dynamic key at each level where it can be set. Keys for features that Chronik does not implement are
+/// left out, since every value is rejected. Mirror keys are left out too, because they need a second cluster; the
+/// scenario `mirror` covers them.
 pub(crate) fn all() -> Vec<(&'static str, &'static Key)> {
     let mut all = Vec::new();
     for (level, scope) in [
@@ -79,7 +79,7 @@ pub(super) fn extremes(key: &Key) -> Vec<String> {
     }
 }
 
-/// Returns a value that a cluster accepts: the default, unless that is none or does not fit the cluster.
+/// Returns a typical value for a key: its default, or a substitute if it has none or the default does not fit.
 pub(super) fn usual(key: &Key) -> &'static str {
     match (key.name, key.default, key.kind) {
         ("listeners", ..) => "$LISTENERS",
@@ -93,7 +93,7 @@ pub(super) fn usual(key: &Key) -> &'static str {
     }
 }
 
-/// Returns lines for a node's file that switch a read-only key over, or double or halve it.
+/// Returns config file lines that each change a read-only key: a boolean is toggled, a number is halved or doubled.
 pub(super) fn read_only() -> Vec<String> {
     let acting = keys(Scope::Broker).filter(|key| !key.is_dynamic() && key.support == Support::Acts);
     let lines = acting.flat_map(|key| {

@@ -1,4 +1,5 @@
-//! Mirrors: the steps that set up a standby and move the applications, and what is done to a standby in between.
+//! Generates the script steps for mirroring: setting up a standby cluster, acting on it, and moving the applications to
+//! it. The cluster that currently has the applications is called the *home*.
 
 use super::{Draw, FEATURES};
 use crate::operator::Operator;

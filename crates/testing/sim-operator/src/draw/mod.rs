@@ -1,4 +1,4 @@
-//! Draws a script: a cluster, topics with features and clients, and rounds of actions.
+//! Draws (randomly generates) a script: a cluster, topics with features and clients, and rounds of actions.
 //!
 //! Each seed weights the actions anew and leaves many out, so that the remaining ones coincide more often (swarm
 //! testing: Groce et al., 2012), and most actions aim at one topic. Each seed also changes its own share of all dynamic
@@ -35,7 +35,7 @@ pub(crate) const DEAD_LETTERS: &str = "dlq.all";
 pub(crate) const DEAD_LETTER_SETTINGS: &str =
     "--config errors.deadletterqueue.group.enable=true --config max.message.bytes=4000";
 
-/// The settings that switch a topic's features on and off. Unlike all others they outlast a check.
+/// The settings that switch a topic's features on and off. The check that ends a round does not undo them.
 pub(crate) const FEATURES: &[&str] = &[
     "cleanup.policy=compact delete.retention.ms=2000 min.cleanable.dirty.ratio=0.1",
     "cleanup.policy=compact,delete",
@@ -55,7 +55,7 @@ pub(crate) const FEATURES: &[&str] = &[
 /// The entries of [`FEATURES`] that switch a feature off.
 const OFF: [&str; 3] = [FEATURES[2], FEATURES[7], FEATURES[10]];
 
-/// The settings of a queue that outlast a check.
+/// The share group settings that the check at the end of a round does not undo.
 pub(crate) const QUEUE_SETTINGS: &[&str] = &[
     "share.auto.offset.reset=earliest",
     "share.isolation.level=read_committed",
@@ -88,7 +88,7 @@ pub(crate) struct Draw {
     keys: Vec<(&'static str, &'static Key)>,
     /// The steps that are due before the next is drawn.
     due: VecDeque<String>,
-    /// The changes that wait to be set back.
+    /// Follow-up steps for keys that were set to an extreme. Each resets its key or sets another extreme.
     pending: Vec<String>,
     /// The number of actions in this round so far.
     count: usize,
@@ -184,7 +184,7 @@ impl Draw {
             self.move_applications(operator, true);
         }
         for (topic, off) in self.topics.iter().flat_map(|topic| OFF.map(|off| (topic, off))) {
-            // Without a recall, the end of tiering deletes most of a topic, and leaves little to check.
+            // Usually download the remote records first. Otherwise disabling tiering deletes most of the topic.
             let step = if off == FEATURES[7] && self.focus == Focus::All && self.dice.chance(80) {
                 format!("chronik tier recall {topic} --disable")
             } else {
@@ -398,7 +398,7 @@ impl Draw {
         steps
     }
 
-    /// Fills in the placeholders of an action. Returns `None` if one has no value now.
+    /// Fills in the placeholders of an action. Returns `None` if a placeholder currently has no possible value.
     fn fill(&mut self, operator: &Operator, action: &str, values: &mut Values) -> Option<String> {
         let mut parts = action.split('{');
         let mut filled = parts.next()?.to_owned();

@@ -1,4 +1,4 @@
-//! Names for topics and groups: those at the edge of what is allowed, and those that Chronik uses itself.
+//! Edge-case names for topics and groups: names that are barely legal, and names that Chronik uses internally.
 
 use chronik_types::SortedSet;
 

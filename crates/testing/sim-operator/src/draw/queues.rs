@@ -1,4 +1,4 @@
-//! Queues and schedules: the steps that set them up, and the actions of a script that is only about them.
+//! Setup steps and actions for scripts that focus on queues (share groups) and schedules (topics of delayed records).
 
 use chronik_admin::text::joined;
 
@@ -67,7 +67,7 @@ impl Draw {
         self.due.extend(steps);
     }
 
-    /// Returns the steps that start a queue. `percent` is the chance of pauses, and that of order by key.
+    /// Returns the steps that start a queue. Retry backoff and key order are each enabled with a chance of `percent`.
     pub(super) fn queue(&mut self, topic: &str, group: &str, percent: usize) -> Vec<String> {
         let settings = QUEUE_SETTINGS.iter().zip([100, 50, 80, 70]);
         let mut settings: Vec<&str> =
@@ -84,7 +84,7 @@ impl Draw {
         steps
     }
 
-    /// Returns the steps that start a schedule. `percent` is the chance of tiering, and that of transactions.
+    /// Returns the steps that start a schedule. Tiering and transactions are each used with a chance of `percent`.
     pub(super) fn schedule(
         &mut self,
         operator: &Operator,

@@ -11,7 +11,7 @@ pub(super) const ACTIONS: &[(usize, &str)] = &[
     (1, "fault {store-down|store-hangs} {node}; wait 3000"),
     (2, "node {leader} restart; wait 2000"),
     (2, "reassign {topic} {partition} {brokers}; wait 500; elect preferred {topic}"),
-    // The former leader has filters of the records that it loses, and leads again afterwards.
+    // The former leader loses records that its key filters still cover, and then becomes the leader again.
     (
         8,
         "node {follower} stop; wait 4000; node {leader} stop; node {follower} start; wait 2500; elect unclean {topic}; \

@@ -1,4 +1,4 @@
-//! Tables: the settings that make one, and the actions of a script that is only about them.
+//! Setup steps and actions for scripts that focus on Iceberg tables.
 
 use super::{Draw, names};
 use crate::excuses::TABLES;

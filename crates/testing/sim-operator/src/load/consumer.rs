@@ -1,6 +1,7 @@
 //! A consumer, alone in its group. A cycle sends a heartbeat, reads what is new in each partition, and commits.
 //!
-//! Each commit carries a number. Before the next one the consumer asks what is committed, and so notices a lost commit.
+//! Each commit carries a sequence number in its metadata. The consumer fetches the committed offset before each commit,
+//! and so notices a lost commit.
 
 use chronik_admin::Address;
 use chronik_types::{ErrorCode, Name, Offset, PartitionIndex, SortedMap, SortedSet, TopicId};
@@ -24,7 +25,7 @@ const REBALANCE_TIMEOUT_MS: i32 = 60_000;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Protocol {
-    /// The consumer assigns itself the partitions, and is no member.
+    /// The consumer assigns itself the partitions, and does not join the group.
     Assigned,
     Classic,
     /// The consumer protocol (KIP-848).
@@ -154,7 +155,7 @@ impl Consumer {
             Some(position) => *position,
             None => client.wire.offset(at, EARLIEST, true).await?,
         };
-        // Two kinds of consumer name a rack. The others get the rack from `chronik.client.racks`, if any.
+        // Two kinds of consumer send a rack id. For the others, the broker derives it from `chronik.client.racks`.
         let rack = if matches!(self.protocol, Protocol::Classic | Protocol::Consumer) { "b" } else { "" };
         let referred = self.referrals.remove(&at.partition);
         let replica = Replica { address: referred.as_ref().unwrap_or(at.address), ..at };

@@ -9,12 +9,12 @@
 //! | `read TOPIC GROUP` | reads up to the last stable offsets, and commits | `SERIAL:OFFSET:KEY:VALUE` |
 //! | `close` | closes its client; the next request makes a new one | |
 //!
-//! A value is hexadecimal, or `-` for none. An answer has three fields between tabs: an error code, the results (also
-//! after an error) and a message. An error without a code of the protocol is REQUEST_TIMED_OUT if the client can go on,
-//! and UNKNOWN_SERVER_ERROR if it cannot.
+//! A value is hexadecimal, or `-` for null. An answer has three tab-separated fields: an error code, the results (also
+//! after an error) and a message. An error that has no Kafka error code is reported as REQUEST_TIMED_OUT if the client
+//! is still usable, and as UNKNOWN_SERVER_ERROR otherwise.
 //!
-//! Only one batch is in flight at a time. With several, a library would give the others new sequence numbers after a
-//! timeout, and they could be stored twice.
+//! Only one batch is in flight at a time. Otherwise, when one batch timed out, a library would give the remaining
+//! batches new sequence numbers, and they could be stored twice.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,7 +51,7 @@ impl Library {
     pub(super) async fn cycle(&mut self, client: &mut Client) -> Result<(), Failure> {
         client.wire.forget_routes();
         let route = match client.wire.route(&client.job.topic).await {
-            // Go on with the last known route, so that the library itself has to cope with the outage.
+            // Continue with the last known route, so that the library itself has to cope with the outage.
             Err(failure @ (Failure::Lost(_) | Failure::Refused(_, ErrorCode::LeaderNotAvailable))) => {
                 self.route.clone().ok_or(failure)?
             }

@@ -3,8 +3,8 @@
 //! They send the protocol's messages themselves, because a checker must not share the code that it checks. Each records
 //! when a cycle last succeeded, which is how the checks know what is served.
 //!
-//! A kind such as `java-producer` is a real library's client. Where the site lacks that library, the built-in client
-//! takes its place, so that the simulation can run a script of real processes.
+//! A kind such as `java-producer` selects a real client library. If the library is not available, the built-in client
+//! is used instead, so that the simulation can replay a script that was generated for real processes.
 
 mod classic;
 mod consumer;

@@ -1,7 +1,7 @@
 //! An idempotent or transactional producer. A cycle writes one batch to each partition of a topic or a schedule.
 //!
-//! A batch without an answer is sent again in the next cycle. After any other failure, and after every failure in a
-//! transaction, the producer initializes again, which aborts any open transaction.
+//! A batch that gets no response or a retriable error is resent in the next cycle. After any other failure, and after
+//! every failure in a transaction, the producer initializes again, which aborts any open transaction.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -257,7 +257,7 @@ impl Producer {
     }
 }
 
-/// Where a batch goes. The fields are those of [`Sent`].
+/// The destination of a batch. The fields mean the same as in [`Sent`].
 #[derive(Clone, Copy)]
 pub(super) struct Destination {
     pub(super) topic_id: TopicId,

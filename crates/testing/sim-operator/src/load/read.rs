@@ -15,9 +15,9 @@ pub const LATEST: i64 = -1;
 pub const EARLIEST: i64 = -2;
 pub const EARLIEST_LOCAL: i64 = -4;
 pub const LATEST_TIERED: i64 = -5;
-/// The replica id with which a follower answers ListOffsets too.
+/// The debugging replica id. A follower answers a ListOffsets request that carries it.
 const DEBUGGING: NodeId = NodeId(-2);
-/// A rack without brokers. No leader refers a reader that names it to a follower.
+/// A rack without brokers. A consumer that specifies this rack is never redirected to a follower.
 pub const NOWHERE: &str = "nowhere";
 
 /// The answer to a fetch.
@@ -25,7 +25,7 @@ pub struct Fetched {
     pub records: Vec<Found>,
     /// The offset of the next fetch.
     pub next: i64,
-    /// The replica to ask next, if the broker has named one.
+    /// The preferred read replica, if the broker returned one.
     pub referral: Option<Address>,
 }
 
@@ -45,7 +45,7 @@ impl Found {
         self.headers.get(SERIAL)?.parse().ok()
     }
 
-    /// Returns the record's index among those that were sent to a schedule.
+    /// Returns the record's index in the ledger's list of scheduled records, if it was sent to a schedule.
     pub(crate) fn scheduled(&self) -> Option<usize> {
         self.headers.get(SCHEDULED)?.parse().ok()
     }

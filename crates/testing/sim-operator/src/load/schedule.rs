@@ -1,5 +1,5 @@
-//! What a producer sends to a schedule: records that are due at once, within seconds or long after the run, some with
-//! an id, and records that replace or cancel those.
+//! Generates the records for a schedule, a topic that delivers each record to a target topic when it is due. Records
+//! are due at once, within seconds or long after the run. A record with an id replaces or cancels its predecessor.
 //!
 //! A careless producer forgets keys and misspells headers. The broker must either refuse such a record, or treat it as
 //! the producer intended.
@@ -73,7 +73,7 @@ pub(super) fn push(
     });
 }
 
-/// Notes which scheduled records a reader of a target has got.
+/// Records which scheduled records a consumer has received from a target topic.
 pub(crate) fn note_arrivals(
     ledger: &mut Ledger,
     topic_id: TopicId,

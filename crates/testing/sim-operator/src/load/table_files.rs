@@ -1,6 +1,6 @@
 //! Reads a table from the store, as a query engine does: from its metadata down to its rows.
 //!
-//! It shares the decoders of the file formats with the brokers, and nothing that decides which rows count.
+//! It shares only the file format decoders with the brokers. The logic that decides which rows are live is separate.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ use chronik_types::{SortedMap, SortedSet};
 pub(crate) struct View {
     pub(crate) version: u64,
     pub(crate) next_offsets: Vec<i64>,
-    /// The partitions that an upsert table reads again, each with the offset at which that ends.
+    /// The partitions that an upsert table is re-reading, each with the offset at which the replay ends.
     pub(crate) replays: SortedMap<i32, (i64, serde_json::Value)>,
     /// Whether the table warns that it may lack rows, because the records that replaced them were lost.
     pub(crate) warns_of_loss: bool,
@@ -99,9 +99,10 @@ impl Files {
         objects.into_iter().map(|object| object.key).collect()
     }
 
-    /// Reads the table with the metadata at `url`. `objects` are those in its folder.
+    /// Reads the table with the metadata at `url`. `objects` are the keys in the table's folder.
     ///
-    /// # Errors A file that the metadata names is missing or malformed.
+    /// # Errors
+    /// A file that the metadata references is missing or malformed.
     pub(super) async fn view(
         &mut self,
         url: &str,
@@ -158,7 +159,7 @@ impl Files {
         })
     }
 
-    /// Returns the rows of these manifests that no position delete names.
+    /// Returns the rows of these manifests, after applying the position deletes.
     async fn rows(&mut self, columns: &Columns, manifests: &[Arc<Manifest>]) -> Result<Vec<Arc<Row>>> {
         let entries = || manifests.iter().flat_map(|manifest| &manifest.entries);
         for file in entries().map(|entry| &entry.file) {

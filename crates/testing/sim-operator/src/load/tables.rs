@@ -25,7 +25,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 #[derive(Default)]
 pub(crate) struct Seen {
     pub(crate) is_reading: bool,
-    /// When the last cycle began that read the whole catalog.
+    /// The start time of the last cycle that read the catalog to its end.
     pub(crate) read_at: Duration,
     /// Whether the reader must forget the catalog, and read it again from the start.
     pub(crate) starts_over: bool,

@@ -183,7 +183,7 @@ impl Wire {
     /// Returns the coordinator of the client's group or transactional id.
     ///
     /// # Errors
-    /// No broker names one.
+    /// No broker answers, or FindCoordinator returns an error.
     pub async fn coordinator(&mut self, key_type: i8, key: Name) -> Result<Address, Failure> {
         if let Some(address) = &self.coordinator {
             return Ok(address.clone());

@@ -1,5 +1,5 @@
 //! Checks the standby clusters. A standby has every topic of its source, with the same records at the same offsets. The
-//! operator repairs it only with the remedies that `mirror describe` names. A failback must save every record that it
+//! operator repairs it only with the remedies that `mirror describe` prints. A failback must save every record that it
 //! truncates.
 
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::load::read::{Found, records_of};
 use crate::operator::{BOUND, Operator, for_good};
 use crate::settings::Level;
 
-/// How long a copy takes to follow the start of its source.
+/// How long a copy takes to adopt its source's log start offset.
 const TRIMMING_TIME: Duration = Duration::from_secs(2);
 
 impl Operator {
@@ -80,7 +80,7 @@ impl Operator {
         }
         let causes = [Excuse::Lose, Excuse::Delete, Excuse::Expire, Excuse::Compact];
         let is_trimmed = self.excuses.floor(topic, row["partition"].as_i64().unwrap_or(0) as i32) > 0;
-        // A new leader does not know what has kept the failback from truncating, and asks for another attempt.
+        // A new leader does not know why the failback failed to truncate, so its remedy is to retry. Allow that.
         let is_repeated = is_failback && text(&row["remedy"]).ends_with(&format!("--topic {topic}"));
         if !is_repeated && !is_trimmed && !causes.iter().any(|cause| self.excuses.covers(*cause, topic, 0)) {
             return Err(for_good(anyhow::anyhow!("copy fails: its source has removed nothing: {row}")));

@@ -123,7 +123,7 @@ impl Operator {
         Ok(finished)
     }
 
-    /// Excuses what a failover leaves behind: the records of this round from the copy's `ends` on, the transactions
+    /// Tells the checks what a failover may lose: the records of this round from the copy's `ends` on, the transactions
     /// that were not committed according to `endings`, and the deliveries after `copied_ms`.
     fn excuse_uncopied(&mut self, ends: &[Place], endings: &[Ending], copied_ms: i64) {
         const WORD: &str = "mirror stop";
@@ -213,7 +213,7 @@ impl Operator {
         promised
     }
 
-    /// Applies those of `settings` that `is_wanted` selects, with explicit commands.
+    /// Runs commands that set each entry of `settings` for which `is_wanted` returns true.
     pub(crate) fn declare(
         &mut self,
         settings: &Overrides,
@@ -239,7 +239,7 @@ impl Operator {
             let found = self.within(BOUND, |home| Ok(home.client.settings(&owner)?))?;
             for (key, value) in settings {
                 let found = found.iter().find(|it| it.name == *key).and_then(|it| it.value.as_deref());
-                // A mirror may have a longer retention of its own, and a failback keeps one.
+                // Accept a longer retention: a mirror may have its own, and a failback does not shorten it.
                 let limit = |text: &str| text.parse().unwrap_or(u64::MAX);
                 ensure!(
                     found == Some(value) || key == "retention.ms" && found.map(limit) >= Some(limit(value)),
@@ -266,7 +266,7 @@ impl Operator {
         Ok(finished)
     }
 
-    /// Checks that the new home has not delivered, since `round` began, what the old one had finished.
+    /// Checks that, since `round` began, no queue has redelivered a record that it had finished in the old cluster.
     fn check_finished_stay(&self, finished: &Finished, round: u32) -> Result<()> {
         let brokers: Vec<String> =
             self.terminals.values().flat_map(|it| &it.servers).map(ToString::to_string).collect();

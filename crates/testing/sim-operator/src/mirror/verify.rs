@@ -28,8 +28,8 @@ impl Operator {
                 "table" => true,
                 "records" => match text(&item["text"]).strip_prefix("first at offset ").map(str::parse) {
                     Some(Ok(offset)) => self.was_compacted_at(copy, name, part.parse()?, offset)?,
-                    // A blind mirror cannot fence its source. So if the copy has no records left, nothing shows that
-                    // the source received no more.
+                    // A blind mirror (one with few rights at its source) cannot fence the source. So if the copy is
+                    // empty, the command cannot prove that the source received no further records.
                     _ if mirror.is_blind && text(&item["text"]).contains("nothing is left of the copy") => {
                         true
                     }

@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result};
 
-/// Returns the command for a child that the kernel kills when the thread that spawns it ends, however that happens.
+/// Returns a command for `program`. The kernel kills the child when the spawning thread exits, for whatever reason.
 pub(super) fn command(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new("setpriv");
     command.args(["--pdeathsig", "KILL"]).arg(program).stdin(Stdio::null());
@@ -23,7 +23,7 @@ pub(super) fn log(path: &Path) -> Result<File> {
         .with_context(|| format!("open {}", path.display()))
 }
 
-/// Sends SIGKILL, and waits for the end.
+/// Sends SIGKILL, and waits for the child to exit.
 pub(super) fn kill(child: &mut Child) {
     child.kill().and_then(|()| child.wait()).expect("a process may kill its child");
 }

@@ -1,7 +1,7 @@
 //! A cluster of real `chronik start` processes on the loopback interface.
 //!
-//! The super user has the inter-broker listener, which is PLAINTEXT. The others log in over SASL_SSL, and all three do
-//! so at the registry. No fault needs root, so none affects a disk or the network.
+//! The super user connects to the PLAINTEXT inter-broker listener, and the other two users log in over SASL_SSL. All
+//! three users log in to the schema registry. The faults must work without root, so none affects disks or the network.
 
 mod child;
 mod nodes;
@@ -52,7 +52,7 @@ pub(crate) struct Processes {
     programs: Vec<Arc<Pipes>>,
 }
 
-/// Prints a line of the history, behind the time of day as the nodes' logs have it.
+/// Prints a line of the run's history, prefixed with the time of day in the format of the nodes' logs.
 pub(crate) fn print(line: &str) {
     let millis = chronik_net::clock::now().0 % 86_400_000;
     let [hours, minutes, seconds] = [millis / 3_600_000, millis / 60_000 % 60, millis / 1000 % 60];

@@ -19,7 +19,7 @@ use rustix::process::{Pid, Resource, Signal, getrlimit, kill_process};
 use super::plan::Plan;
 use super::{child, print};
 
-/// `blackout` kills all nodes, and with `no-descriptors` a node can open no further file or connection. `store-away`
+/// The faults. `blackout` kills all nodes. `no-descriptors` keeps a node from opening files or sockets. `store-away`
 /// stops the store's process, or takes its folder away as if it were not mounted.
 pub(super) const FAULTS: &[&str] = &["crash", "blackout", "freeze", "no-descriptors", "store-away"];
 const FAULT_MS: std::ops::Range<u64> = 200..8000;
@@ -27,7 +27,7 @@ const FAULT_MS: std::ops::Range<u64> = 200..8000;
 const STOP_MAX: Duration = Duration::from_secs(30);
 const RESTART_DELAY: Duration = Duration::from_secs(1);
 const TICK: Duration = Duration::from_millis(50);
-/// What a node logs when it panics, whether or not that ends it.
+/// What a node logs when it panics, whether or not the process then exits.
 const PANIC: &str = "a bug in the node";
 /// What a node says when it refuses to start without the store's folder.
 const NOT_MOUNTED: &str = "create or mount the folder";
@@ -246,7 +246,7 @@ impl NodesState {
 }
 
 impl Node {
-    /// Returns the complete lines that its log has gained.
+    /// Returns the complete lines that were appended to the node's log since the last call.
     fn new_lines(&mut self) -> Vec<String> {
         let mut lines = Vec::new();
         while self.reader.read_until(b'\n', &mut self.line).is_ok() && self.line.ends_with(b"\n") {

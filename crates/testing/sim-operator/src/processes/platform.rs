@@ -1,4 +1,4 @@
-//! What one user's commands and clients run on: the system, with that user's login.
+//! The platform for one user's commands and clients. It wraps the real system platform, and adds the user's login.
 
 use std::pin::Pin;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Administrators: they create and delete topics, add partitions and change configurations, each request at
-//! any broker that accepts it.
+//! Simulated admin clients. They create and delete topics, add partitions and change configurations, through randomly
+//! chosen brokers.
 
 use chronik_types::{ErrorCode, SortedSet, TopicId};
 use chronik_wire::messages::create_partitions_request::CreatePartitionsTopic;

@@ -52,7 +52,7 @@ pub struct Clients {
     pub is_rude: bool,
     /// The topic that producers write to.
     pub topic: Name,
-    /// How the records of idempotent producers vary. Without a style they have no key, and all have one timestamp.
+    /// How the records of idempotent producers vary. With `None`, records have no key and share the same timestamp.
     pub style: Option<Style>,
     stop: Arc<AtomicBool>,
     busy: Arc<Mutex<SortedMap<usize, &'static str>>>,

@@ -7,7 +7,7 @@
 //! - It has five batches in flight from the start.
 //! - After a batch is refused, it still reads the responses to the later batches.
 //! - It sometimes returns to a former leader, as if its metadata were stale.
-//! - It sends new batches to a new leader before it retries those that the old leader did not answer.
+//! - It sends new batches to a new leader before it retries the batches that the old leader did not answer.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -268,7 +268,8 @@ impl Producer {
         session.send(PRODUCE, &request(clients, self.partition, self.id, batch.first, batch.count))
     }
 
-    /// Receives the response to the unanswered batch at position `at`. `may_be_out_of_order` excuses that error.
+    /// Receives the response to the unanswered batch at position `at`. OUT_OF_ORDER_SEQUENCE_NUMBER counts as a
+    /// violation unless `may_be_out_of_order` returns true.
     async fn answer(
         &mut self,
         session: &mut Session,
@@ -319,7 +320,7 @@ impl Producer {
     /// Sends later batches to a new leader ahead of some unanswered ones.
     ///
     /// If the leader accepts them, it must have the skipped batches, and must recognize their retries as duplicates.
-    /// Java's producer relies on that. If the leader lacks the skipped batches, it must answer with a retriable error
+    /// Java's producer relies on that. If the leader is missing the skipped batches, it must return a retriable error
     /// instead of reporting the sequence gap, because librdkafka can leave such a gap.
     async fn overtake(&mut self, clients: &Clients, session: &mut Session, to: &Address) -> Result<(), Lost> {
         let Some(&(_, led_at)) = self.leader.as_ref().filter(|(leader, _)| leader != to) else {

@@ -3,9 +3,9 @@
 //! - An acknowledged creation is in the log, with the acknowledged id, name and number of partitions, and was committed
 //!   before it was acknowledged.
 //! - No two live topics share a name, no id is reused, and a name is not created more often than was requested.
-//! - A topic whose deletion was not requested exists; one whose deletion was acknowledged does not.
+//! - A topic exists unless its deletion was requested, and is gone once its deletion was acknowledged.
 //! - A topic has at least the partitions that were acknowledged, and never a number that was not requested.
-//! - A configuration has the last acknowledged value, or one whose request has an unknown outcome.
+//! - A configuration has the last acknowledged value, or a value from a request with an unknown outcome.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

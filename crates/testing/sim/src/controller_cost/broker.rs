@@ -1,5 +1,5 @@
-//! A broker as its controller sees it: it registers, sends heartbeats and fetches the metadata log, at the intervals of
-//! a real one. It keeps neither an image nor partitions, so that hundreds fit into one process.
+//! A lightweight model of a broker. It registers, sends heartbeats and fetches the metadata log as often as a real
+//! broker does. It keeps neither a metadata image nor partitions, so that hundreds fit into one process.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};

@@ -48,15 +48,15 @@ pub struct Size {
 pub struct Cost {
     /// What happened.
     pub phase: &'static str,
-    /// Simulated time, in which computing takes none.
+    /// The phase's duration in simulated time. Computation takes no simulated time.
     pub lasted: Duration,
     /// Records appended to the metadata log.
     pub records: u64,
     /// Bytes appended to the metadata log.
     pub log_bytes: u64,
-    /// Requests that the controller answered, except those of the other controllers.
+    /// Requests that the controller answered, not counting requests from the other controllers.
     pub requests: u64,
-    /// The bytes of those responses.
+    /// The total size of the responses to `requests`, in bytes.
     pub sent_bytes: u64,
     /// The controller's processor time.
     pub processor: Duration,
@@ -216,7 +216,7 @@ impl Run<'_> {
         }
     }
 
-    /// Runs until the controller's committed state is `done`.
+    /// Runs until `done` returns true for the controller's committed state.
     fn until(&mut self, done: impl Fn(&ClusterState) -> bool) -> Result<()> {
         let world = &self.route.world;
         let deadline = world.now() + PHASE_MAX;

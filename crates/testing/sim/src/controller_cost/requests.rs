@@ -1,4 +1,4 @@
-//! The requests that change many partitions: an operator's, and those of leaders whose follower has caught up.
+//! Sends the requests that change many partitions at once: CreateTopics, ElectLeaders and AlterPartition.
 
 use std::sync::Arc;
 
@@ -44,7 +44,7 @@ pub(super) fn create_topics(route: &Arc<Route>, count: usize) {
     });
 }
 
-/// Has every leader add `follower` to the ISRs that lack it.
+/// Sends AlterPartition on behalf of each leader, to add `follower` back to every ISR that it has left.
 pub(super) fn expand_isrs(route: &Arc<Route>, state: &ClusterState, follower: NodeId) -> Result<()> {
     let epoch_of = |id: NodeId| state.broker(id).map(|broker| broker.epoch).context("an unknown broker");
     let mut by_leader: SortedMap<NodeId, Vec<_>> = SortedMap::new();

@@ -3,11 +3,11 @@
 //!
 //! - The record does not reduce the replicas, the ISR or the number of their racks, and the partition keeps a leader.
 //! - It touches no excluded topic and no operator's reassignment, and gives no replica to a cordoned broker.
-//! - It starts a move only if the mode is `auto`, no broker may still return or has just returned, and neither a whole
-//!   rack nor more than a quarter of the brokers is down. A broker that is unregistered, or has nothing left to heal,
-//!   does not count as down.
+//! - It starts a move only in the mode `auto`, and only if no broker has recently stopped or returned. No whole rack
+//!   may be down, and at most one broker or a quarter of the brokers. A broker does not count as down if it is
+//!   unregistered, or has no replica left that the balancer could move.
 //!
-//! A setting that is not in the log may have the value of any node's file.
+//! If a setting is not in the metadata log, the check accepts the value from any node's config file.
 
 use std::time::Duration;
 

@@ -2,11 +2,11 @@
 //! (`broker.session.timeout.ms`) and [`MARGIN`] later. The time counts only while a controller is active, no node starts
 //! or stops, and neither the network nor a disk has a fault.
 //!
-//! Kafka elects an active broker whose directory is online, and that is in the ISR; or in the ELR, if the ISR is empty;
-//! or the last known leader, if both are empty; or any replica, with `unclean.leader.election.enable`.
+//! Kafka elects only an active broker whose directory is online. It chooses from the ISR, or from the ELR if the ISR is
+//! empty, or the last known leader if both are empty. With `unclean.leader.election.enable` any replica qualifies.
 //!
-//! There are two exceptions, in which records are kept instead. The last known leader may wait for the other replicas, so
-//! it counts only when all of their brokers are active. A partition of a recovered quorum waits for its logs to be compared.
+//! In two cases Chronik may wait longer, to avoid losing records. It need not elect the last known leader until all
+//! replicas' brokers are active. After a quorum recovery, it elects no leader until the replicas' logs are compared.
 
 use std::time::Duration;
 

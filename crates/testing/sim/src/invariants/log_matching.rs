@@ -1,7 +1,7 @@
 //! Log matching (Raft paper 5.3): a batch that ends at a given offset in a given epoch is the same in every log, and so
 //! is what precedes it.
 //!
-//! A batch is identified by its checksum, which covers all but the base offset and the epoch that it is looked up by.
+//! Batches are looked up by end offset and epoch, and compared by base offset and checksum.
 
 use chronik_quorum::MetadataBatch;
 use chronik_types::{LeaderEpoch, NodeId, Offset, SortedMap};

@@ -43,7 +43,7 @@ impl Disks {
             return Ok(());
         }
         let Some(mark) = seen.high_watermark else { return Ok(()) };
-        // A high watermark from before this node's leadership was set by other leaders.
+        // Check only a high watermark that this node advanced as leader. An earlier value was set by another leader.
         let led_before =
             before.is_some_and(|before| before.role == Role::Leader && before.epoch == seen.epoch);
         if !led_before || before.is_some_and(|before| before.high_watermark == seen.high_watermark) {

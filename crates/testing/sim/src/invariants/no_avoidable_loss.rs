@@ -1,11 +1,11 @@
-//! No avoidable loss (KIP-966, unclean recovery): no election drops a committed record that a running, reachable replica
-//! holds and can show to be newer, by the leader epoch of its last batch and then by its end offset.
+//! No avoidable loss (KIP-966, unclean recovery): an election never drops a committed record that a running, reachable
+//! replica with a newer log holds. Logs are ranked by the leader epoch of their last batch, then by their end offset.
 //!
 //! If a replica has discarded committed records that its leader still had, the loss was avoidable. Such a replica is
 //! therefore checked as if it still held them. It is excused if its disk was full or failing, or its log was damaged.
 //!
 //! Logs are compared by their leader epochs, since two logs with the same epoch at an offset are equal up to it (KIP-101).
-//! What an election has dropped unavoidably no longer counts as committed.
+//! Records that an election could not avoid dropping no longer count as committed.
 
 use std::sync::Arc;
 

@@ -7,7 +7,7 @@ use chronik_types::{LeaderEpoch, NodeId, PartitionIndex, SortedMap, TopicId};
 
 use super::Violation;
 
-/// The leader of each partition in its latest epoch; earlier ones do not come back.
+/// The latest leader epoch and leader of each partition. Earlier epochs are not kept, since epochs never decrease.
 #[derive(Default)]
 pub(super) struct Leaders(SortedMap<(TopicId, PartitionIndex), (LeaderEpoch, NodeId)>);
 

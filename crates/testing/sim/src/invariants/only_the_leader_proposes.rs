@@ -1,4 +1,4 @@
-//! Only the leader proposes: no proposal is ever refused because its node does not lead.
+//! Only the quorum leader proposes metadata records, so Raft never has to refuse a proposal from a non-leader.
 
 use chronik_raft::Inspection;
 use chronik_types::NodeId;

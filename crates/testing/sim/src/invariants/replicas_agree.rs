@@ -2,7 +2,7 @@
 //! byte for byte. The leader of the newest epoch and every in-sync replica have all committed records, on disk if the
 //! topic requires syncs.
 //!
-//! Replicas of a compacted partition may lack different batches or records, but batch boundaries must match.
+//! Compaction may have removed different records from each replica, so only batch boundaries are compared there.
 //!
 //! The first node to see a batch committed provides the reference copy. Each replica is compared from its local start
 //! to its own high watermark, in full after every restart and then incrementally.
@@ -18,7 +18,7 @@ use chronik_types::{LeaderEpoch, NodeId, Offset, PartitionIndex, SortedMap, Topi
 use super::Violation;
 
 const INVARIANT: &str = "replicas_agree";
-/// The bytes read for comparison at a time.
+/// How many bytes are read at a time for the comparison.
 const BYTES: usize = 1 << 20;
 
 type Key = (TopicId, PartitionIndex);
@@ -27,7 +27,7 @@ type Key = (TopicId, PartitionIndex);
 #[derive(Default)]
 pub(super) struct Replicas {
     partitions: SortedMap<Key, Committed>,
-    /// For each replica, the offset compared since its node started, and its high watermark at that time.
+    /// For each replica, the offset up to which it has been compared, and its high watermark at the last check.
     compared: SortedMap<(NodeId, Key), (Offset, Offset)>,
 }
 
@@ -99,7 +99,7 @@ impl Replicas {
             ));
         }
         committed.newest_epoch = committed.newest_epoch.max(replica.leader_epoch);
-        // Check only the newest epoch's leader: a stale one may lack what a later leader has committed.
+        // Check only the newest epoch's leader. A stale leader may be missing records that a later one has committed.
         if replica.leads
             && replica.leader_epoch == committed.newest_epoch
             && replica.leader_epoch > committed.led_epoch

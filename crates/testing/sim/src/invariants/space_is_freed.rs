@@ -1,6 +1,6 @@
 //! Deleting a file frees its space: no node keeps a deleted file open for longer than a read or a sync takes.
 //!
-//! Time counts only while the node runs and its disk is quick.
+//! The timer is reset whenever the node is stopped or frozen, or its disk is slow or hung.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
-//! What `chronik.balance=auto` must do, and when it must do nothing. The seed chooses one of the [`STORIES`].
+//! Checks what `chronik.balance=auto` must do, and when it must do nothing. The seed chooses one of the [`STORIES`].
 //!
-//! The brokers 1 to 6 have equal numbers of replicas: the even partitions are on the first three, and the odd ones on
-//! the others. Broker 7 has never run. The nodes 8 to 10 are the controllers.
+//! Brokers 1 to 6 start with equal numbers of replicas: the even partitions are on the first three, and the odd ones on
+//! the others. Broker 7 has never run. Nodes 8 to 10 are the controllers.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -39,7 +39,7 @@ type Story = fn(&mut Run) -> Result<()>;
 
 type Settings = &'static [(&'static str, &'static str)];
 
-/// The brokers take these racks in turn.
+/// These racks are assigned to the brokers round-robin.
 const RACKS: Settings = &[("broker.rack", "a,b,c")];
 
 /// Each story (a sequence of events and expectations), with the broker settings that it needs.
@@ -365,7 +365,7 @@ impl Run {
         Ok(())
     }
 
-    /// Lets `time` pass, in which nothing may move.
+    /// Runs the cluster for `time`, and fails if the balancer moves anything.
     fn expect_rest(&self, time: Duration) -> Result<()> {
         let counts = || self.tools.cluster().invariants.balancing.counts;
         let before = counts();

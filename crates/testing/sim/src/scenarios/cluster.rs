@@ -3,7 +3,7 @@
 //!
 //! Within a bounded time after that, all nodes follow one leader, all images are equal, every broker is unfenced, no
 //! reassignment is pending, `__meta` exists once, and all clients finish. The clients' responses are then checked
-//! against the committed metadata log, and their reads against those responses.
+//! against the committed metadata log, and the records that they read against the produce responses.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -28,7 +28,7 @@ const PARTITIONS: i32 = 3;
 const ADMINS: u64 = 3;
 /// The clients' possible think times. Load is kept light, because this scenario is about the faults.
 const THINK_TIME: [Duration; 2] = [Duration::from_millis(600), Duration::from_millis(60)];
-/// How long the faults go on.
+/// How long faults are injected.
 const FAULT_PHASE: Duration = Duration::from_secs(20);
 /// How long the cluster may take to settle after the faults have stopped.
 pub(super) const SETTLE_MAX: Duration = Duration::from_mins(1);

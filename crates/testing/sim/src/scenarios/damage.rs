@@ -1,6 +1,6 @@
-//! Damaged files: a cluster is stopped or killed, wholly or in part, and one of its nodes finds a flipped bit, or a log
-//! without its last segment. Nothing that was acknowledged may be lost, whichever node starts first, and the node must
-//! repair itself.
+//! Damaged files: one node or the whole cluster is stopped or killed. One node then restarts with a flipped bit, a
+//! zeroed range, or a log without its last segment. No acknowledged record may be lost, whichever node starts first,
+//! and the damaged node must repair itself.
 
 use std::io::IoSlice;
 use std::path::{Path, PathBuf};
@@ -99,7 +99,7 @@ fn damage(cluster: &mut Cluster, id: NodeId) {
         let bit = world.below(8) as u8;
         disk.flip(&path, byte, bit);
         if is_log(&path) && disk.content(&path).is_ok_and(|content| seems_sound(&content)) {
-            // Undo a flip that cannot be detected: no checksum covers it, and nothing contradicts it.
+            // Undo a flip that cannot be detected, because all checksums and offsets are still valid.
             disk.flip(&path, byte, bit);
             continue;
         }

@@ -1,5 +1,5 @@
 //! A topic is written and then left idle, while retention, DeleteRecords or compaction removes its segments. Their space
-//! must come back on every replica without a further append.
+//! must be freed on every replica without a further append.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -23,7 +23,7 @@ const STORIES: [(Configs, bool); 5] = [
     (&[("cleanup.policy", "compact,delete"), ("retention.ms", "1000"), ("flush.messages", "7")], false),
     (&[("flush.messages", "1000000")], true),
 ];
-/// The time for the next check of retention, the delay of the deletion, and a sync.
+/// How long freeing may take: enough for the next retention check, the segment delete delay, and a sync.
 const FREEING: Duration = Duration::from_secs(3);
 
 /// Runs the scenario.

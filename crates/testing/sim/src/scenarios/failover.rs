@@ -1,6 +1,6 @@
 //! The active controller's node is killed. The next controller sees its connections refused, and fences the node's
 //! broker at once, without waiting for the session to expire. In the last round a firewall refuses connections
-//! to the living brokers too, and none of those is fenced.
+//! to the running brokers too, and none of those may be fenced.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! `flush.messages` is raised and set back to 1 while producers write. No replica may stop fetching, although what it
-//! appended in between was never due for a sync.
+//! `flush.messages` is raised and set back to 1 while producers write. No follower may stop fetching, even though no
+//! sync was scheduled for the records that it appended while the value was high.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::plan::Plan;
 use crate::world::World;
 
 const ROUNDS: u32 = 2;
-/// How long each value stays in force.
+/// After each change, the scenario waits this long, and then watches the partitions' progress for as long again.
 const HOLD: Duration = Duration::from_secs(3);
 const TOPIC_RESOURCE: i8 = 2;
 

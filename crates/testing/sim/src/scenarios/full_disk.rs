@@ -1,5 +1,5 @@
-//! Disks fill up while leaders are killed. A node must not halt, must hold back votes and epochs that it cannot
-//! persist, and must rejoin by itself once there is space.
+//! Disks fill up while quorum leaders are killed. A node must not halt, must not announce a vote or an epoch that it
+//! cannot persist, and must rejoin on its own once there is space.
 
 use std::time::Duration;
 
@@ -86,7 +86,7 @@ fn fill_some(cluster: &mut Cluster) {
     }
 }
 
-/// Returns the current life of each running node.
+/// Returns the `Life` of each running node, which changes with every restart.
 fn lives(cluster: &Cluster) -> SortedMap<NodeId, Life> {
     cluster.nodes.values().filter_map(|node| Some((node.id, node.life?))).collect()
 }

@@ -1,7 +1,7 @@
 //! Failures that leave the process running, with Kafka's default timeouts: a hung or slow disk, a frozen process, a
-//! broker that no node can connect to, or a follower cut off from one leader. The faulty node must be replaced within
-//! seconds in the leaderships and ISRs that the fault affects, the others must keep theirs, and it must recover by
-//! itself. If all disks are slow, nothing may change.
+//! broker that no node can connect to, or a follower cut off from one leader. Within seconds, the faulty node must lose
+//! the leaderships and ISR memberships that the fault affects. Healthy nodes must keep theirs. The faulty node must
+//! later recover on its own. If all disks are slow, nothing may change.
 
 use std::time::Duration;
 

@@ -1,9 +1,9 @@
-//! A classic group and a consumer or streams group, on a cluster whose nodes, often the coordinators, are killed,
-//! frozen, disconnected, and lose power or disk space; then the faults stop.
+//! Runs a classic group and a consumer or streams group under faults. Nodes, often the coordinators, are killed,
+//! frozen or disconnected, or lose power or disk space. Then the faults stop.
 //!
 //! A group's coordinator moves with its partition of `__consumer_offsets`. Within a bounded time after the last fault,
-//! each group is stable, each partition has exactly one owner, and the committed offsets match what the members were
-//! told.
+//! each group is stable, each partition has exactly one owner, and the committed offsets match the responses that the
+//! members received.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,7 +21,7 @@ use crate::world::World;
 
 pub(super) const OFFSETS_TOPIC: &str = "__consumer_offsets";
 const PARTITIONS: i32 = 5;
-/// How long the faults go on.
+/// How long faults are injected.
 const FAULT_PHASE: Duration = Duration::from_secs(30);
 /// The instance ids available to each group's static members.
 const INSTANCES: [&str; 2] = ["first", "second"];
@@ -84,7 +84,7 @@ fn draw(world: &World) -> Plan {
         ("group.streams.num.standby.replicas", "1".to_owned()),
         ("group.consumer.min.heartbeat.interval.ms", "200".to_owned()),
         ("group.consumer.heartbeat.interval.ms", "200".to_owned()),
-        // Half of the seeds compute every assignment as that of a large group.
+        // With half of the seeds, every assignment takes the code path for large groups.
         ("chronik.group.inline.assignment.max", (world.seed() % 2 * 2000).to_string()),
         // Make `__consumer_offsets` roll often, so that it is compacted while in use.
         ("log.roll.ms", "2000".to_owned()),

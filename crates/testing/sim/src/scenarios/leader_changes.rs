@@ -1,8 +1,8 @@
 //! Leaders change in every possible way, one change at a time. The load comes from idempotent producers that pipeline
 //! and reorder as real clients do, and from one producer with acks=1.
 //!
-//! With acks=1, an election, a stop and a move lose nothing. A leader that is killed or frozen loses only what it has
-//! acknowledged just before, and one that is cut off at most half a second more.
+//! Even with acks=1, a preferred election, a clean shutdown or a reassignment loses no record. A killed or frozen
+//! leader loses only the records that it acknowledged last. An isolated leader may lose another half second of records.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -28,7 +28,7 @@ use crate::world::World;
 
 const MS: Duration = Duration::from_millis(1);
 const CHANGES: usize = 5;
-/// The partition of the producer with acks=1, after those of the idempotent ones.
+/// The partition that the acks=1 producer writes to. The idempotent producers use the partitions before it.
 const ACKS_ONE: i32 = PARTITIONS;
 /// An extra delay on every disk, so that the followers are always some records behind.
 const DISK_DELAY: Duration = Duration::from_millis(10);
@@ -40,7 +40,7 @@ type Change = fn(&mut Run) -> Result<()>;
 struct Run {
     cluster: Cluster,
     clients: Clients,
-    /// The periods in which a record that was acknowledged with acks=1 may be lost.
+    /// An acks=1 record may be lost if it was acknowledged during one of these periods.
     excused: Vec<Range<Duration>>,
 }
 
@@ -52,8 +52,8 @@ pub fn run(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
     run_with(world, tally, Plan::separate_controller(), Run::change_leader)
 }
 
-/// Like [`run`], but each time the leader is on the active controller's node, which is paused while the other voters'
-/// fetches are on their way to it.
+/// Like [`run`], but the partition leader is always on the active controller's node. That node is frozen while the
+/// other voters' fetches are in flight to it.
 ///
 /// # Errors
 /// An invariant is violated, or the cluster does not settle.
@@ -128,7 +128,7 @@ impl Run {
         self.cluster.plan.broker_ids().into_iter().for_each(|id| self.cluster.delay_disk(id, DISK_DELAY));
     }
 
-    /// Takes the leadership of the acks=1 partition, and of that broker's other partitions, away in a random way.
+    /// Moves the leadership of the acks=1 partition, and of its leader's other partitions, by a randomly chosen method.
     fn change_leader(&mut self) -> Result<()> {
         let world = self.cluster.world.clone();
         let leader = self.cluster.partitions().get(ACKS_ONE as usize).context("the topic exists")?.leader;
@@ -189,7 +189,7 @@ impl Run {
         self.cluster.repair(Repair::Network)
     }
 
-    /// Gives all partitions these replicas, and elects the first.
+    /// Reassigns all partitions to `replicas`, and elects the first replica as leader.
     fn assign(&mut self, replicas: Vec<NodeId>) -> Result<()> {
         journal::note(&format!("the replicas are to be {replicas:?}"));
         self.cluster.tally.moves += 1;

@@ -1,7 +1,7 @@
-//! The quorum is lost or set back under load, and the operator recovers it from one copy of the metadata.
+//! Under load, the controllers lose their disks or revert to old ones. The operator recovers from one metadata copy.
 //!
-//! Until then no node may end, and no broker's copy may change. Afterwards every acknowledged record is at its offset,
-//! also if replicas have moved since the copy was made, and if nodes crash during the recovery.
+//! Until then no node may halt, and no broker's metadata may change. Afterwards every acknowledged record must be at
+//! its offset, even if replicas have moved since the copy was made, or if nodes crash during the recovery.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ const MIXED: Duration = Duration::from_secs(4);
 /// Runs the scenario. The seed chooses the accident.
 ///
 /// # Errors
-/// A node ends or loses metadata, or the cluster does not settle.
+/// A node halts or loses metadata, or the cluster does not settle.
 pub fn run(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
     let (plan, accident): (_, fn(&mut Cluster) -> Result<()>) = match world.seed() % 3 {
         0 => (plan(world, true, world.chance(50)), set_controllers_back),
@@ -133,9 +133,9 @@ fn wipe(cluster: &mut Cluster, id: NodeId) -> Result<()> {
     Ok(cluster.nodes[&id].disk.remove_dir_all(Path::new(DATA))?)
 }
 
-/// Starts the controllers beside the running brokers, and then restarts those too.
+/// Starts the controllers, then restarts the brokers. Checks both times that no broker's metadata has changed.
 fn run_mixed(cluster: &mut Cluster) -> Result<()> {
-    // Responses of the lost controllers may still be on their way.
+    // Responses from the lost controllers may still be in flight.
     cluster.run_for(Duration::from_millis(500))?;
     let brokers = cluster.plan.broker_ids();
     let before = brokers.iter().map(|id| copy_of(cluster, *id)).collect::<Result<Vec<_>>>()?;

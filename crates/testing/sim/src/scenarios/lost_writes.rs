@@ -1,6 +1,6 @@
-//! A broker comes back without records that it had acknowledged. Either it returns before the other replicas, after
-//! losing power with `flush.messages` relaxed, with a damaged or lost journal or on an old copy of its disk, or its log
-//! directory is not mounted. It must not lead with what is left.
+//! A broker restarts without records that it had acknowledged, and must not become leader with the incomplete log.
+//! The cause is a power loss with `flush.messages` relaxed, a damaged or lost journal, an old copy of its disk, or an
+//! unmounted log directory. In the first three cases, the broker returns before the other replicas.
 
 use std::io::IoSlice;
 use std::path::{Path, PathBuf};
@@ -116,7 +116,7 @@ fn damage_journal(world: &World, disk: &MemoryDisk) -> Result<()> {
     let how = world.below(6);
     journal::note(&format!("the journal in {} is damaged in way {how}", folder.display()));
     if how == 5 {
-        // The device is replaced, and the operator does what the error at the start says.
+        // The device is replaced, and the operator removes the marker directory, as the startup error advises.
         return Ok([folder, marker].iter().try_for_each(|path| disk.remove_dir_all(path))?);
     }
     for entry in disk.list(&folder)? {
@@ -125,7 +125,7 @@ fn damage_journal(world: &World, disk: &MemoryDisk) -> Result<()> {
         let file = disk.open(&path, Mode::Write)?;
         let at = world.below(used as u64);
         match how {
-            // A node does not start with the journal of another owner. The operator does what its error says.
+            // A node refuses to start if `owner` does not match, so remove that file, as the error advises.
             _ if path.ends_with("owner") => disk.remove_file(&path)?,
             0 => disk.remove_file(&path)?,
             1 => file.set_len(at)?,

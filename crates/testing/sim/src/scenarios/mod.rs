@@ -1,7 +1,7 @@
 //! A scenario: a cluster, its clients, its faults, and the expected result.
 //!
-//! A scenario has two phases. While faults go on, nothing may be violated; once they have ended, everything
-//! must settle in a bounded time, and is checked.
+//! A scenario has two phases. While faults are injected, no invariant may be violated. After they stop, the cluster
+//! must settle within a bounded time, and the final checks run.
 
 pub mod absence;
 pub mod balance;

@@ -68,7 +68,7 @@ impl Pair {
         found.map(|()| Vec::new())
     }
 
-    /// Has the leader append a batch that its follower does not get. The client keeps retrying until a leader
+    /// Makes the leader append a batch that its follower does not get. The client keeps retrying until a leader
     /// acknowledges the batch.
     fn diverge(&mut self) -> Result<()> {
         self.cluster.network.cut(&host(self.leader), &host(self.follower));
@@ -123,7 +123,7 @@ pub fn new_epoch_during_truncation(world: &World, tally: &mut Tally) -> Result<V
 }
 
 /// A leader is replaced during a slow sync, and truncates the records of that sync before it finishes
-/// ([`Mark::TruncationDuringSync`]). Only with a relaxed `flush.messages` does a follower fetch before its sync ends.
+/// ([`Mark::TruncationDuringSync`]). `flush.messages` is relaxed, or the follower would not fetch until its sync ends.
 ///
 /// # Errors
 /// An invariant is violated, or the former leader never catches up.

@@ -1,8 +1,8 @@
 //! A node reads a second cluster, of which it knows only the bootstrap servers and a password.
 //!
 //! The second cluster has all kinds of faults, and its sessions expire every few seconds. An idempotent and a
-//! transactional producer write to it, with the same client. The node must see each write that was acknowledged exactly
-//! once, none that was aborted, and every other as a whole or not at all. It copies what it sees to a topic of its own.
+//! transactional producer write to it. The node must read each acknowledged write exactly once, and no aborted write.
+//! Any other write must be read completely or not at all. The node copies what it reads to a topic of its own.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -46,7 +46,7 @@ const SETTINGS: [(&str, &str); 5] = [
     ("transaction.state.log.num.partitions", "2"),
 ];
 
-/// What the producers were told, and what the reader has seen. Clones share it.
+/// Records the outcomes of the producers' writes, and what the reader has seen. Clones share the same state.
 #[derive(Clone)]
 struct Oracle {
     world: World,

@@ -25,7 +25,7 @@ use crate::world::{CLIENTS, World};
 
 const STATE_TOPIC: &str = "__share_group_state";
 const PARTITIONS: i32 = 2;
-/// How long the faults go on, once the topic exists.
+/// How long faults are injected, once the topic exists.
 const FAULT_PHASE: Duration = Duration::from_secs(15);
 /// The longest pause of a producer.
 const THINK_TIME: Duration = Duration::from_millis(1500);
@@ -165,7 +165,7 @@ impl Work {
         finished.with_context(|| format!("clients still {}", self.producers.describe()))
     }
 
-    /// Creates the topics last, so that no broker serves them with other settings.
+    /// Configures the groups and the quota before creating the topics, so that no broker uses the old settings.
     fn set_up(&mut self, cluster: &mut Cluster) -> Result<()> {
         let groups = self.groups.clone();
         let obstacle = self.obstacle;

@@ -18,7 +18,7 @@ use crate::world::World;
 
 const NODE: NodeId = NodeId(1);
 const PARTITIONS: i32 = 3;
-/// How long the faults go on.
+/// How long faults are injected.
 const FAULT_PHASE: Duration = Duration::from_secs(6);
 /// The timeout of each step after the faults have stopped.
 const SETTLE_MAX: Duration = Duration::from_mins(2);
@@ -113,7 +113,7 @@ impl Cluster {
     /// Runs until a condition is true.
     ///
     /// # Errors
-    /// An invariant is violated, or it does not become true in time.
+    /// An invariant is violated, or the condition does not become true within `most`.
     pub fn expect_within(
         &mut self,
         most: Duration,

@@ -1,8 +1,8 @@
 //! A follower of a compacted topic returns over a slow link, after its leader has compacted what it missed. While it
 //! catches up, the leader's disk dies and the election is unclean, or the follower itself fails, or it has no room.
 //!
-//! No key that the follower held may be lost. It copies the log again only if it was away for `delete.retention.ms`, and
-//! in the end has the same keys as the leader.
+//! No key that the follower held may be lost. The follower may copy the whole log again only if it was down for longer
+//! than `delete.retention.ms`. In the end it must have the same keys as the leader.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ use crate::world::World;
 
 const MS: Duration = Duration::from_millis(1);
 const CONTROLLER: NodeId = NodeId(1);
-/// So many keys that most are written once, and compaction leaves a long log.
+/// The number of distinct keys. It is large, so that most keys are written once and compaction leaves a long log.
 const KEYS: Option<u64> = Some(250);
 
 /// What happens while the follower catches up.
@@ -169,7 +169,7 @@ impl Run<'_> {
     fn crash_follower(&mut self, follower: NodeId) -> Result<()> {
         let world = self.cluster.world.clone();
         if world.chance(70) {
-            // The renames that replace a log follow each other within one step.
+            // The renames that replace a log happen in one step, so use a disk fault to cut the power between them.
             self.cluster.nodes[&follower].disk.inject(Fault {
                 operation: Some(Operation::Rename),
                 path: format!("{TOPIC}-0"),
@@ -181,7 +181,7 @@ impl Run<'_> {
                 |cluster: &Cluster| cluster.nodes[&follower].disk.is_off() || is_fully_replicated(cluster);
             self.cluster.expect_within(SETTLE_MAX, "the follower has caught up", is_over)?;
             self.cluster.crash(follower, Death::PowerLoss);
-            // The node may have halted first, which leaves the disk as it is.
+            // If the node has already halted, the call above did nothing, so crash its disk explicitly.
             self.cluster.nodes[&follower].disk.crash();
         } else {
             self.cluster.crash(follower, Death::Killed);
@@ -189,7 +189,7 @@ impl Run<'_> {
         self.cluster.start(follower)
     }
 
-    /// Checks that the next leader has the keys that a follower `held`, as far as they have not been written since.
+    /// Crashes the leader, and checks that the next leader has every key in `held` that has not been written since.
     fn lose_leader(&mut self, leader: NodeId, mut held: Table) -> Result<()> {
         self.cluster.invariants.ignores_replicas = true;
         self.cluster.crash(leader, Death::PowerLoss);

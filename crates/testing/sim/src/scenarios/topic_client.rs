@@ -2,7 +2,7 @@
 //!
 //! The clients are tasks of their nodes, so they die with them and start again from offset 0. No acknowledged record
 //! may be lost or moved, and every reader must see the same records, in offset order and without gaps. Duplicates are
-//! allowed. In the end the start of partition 0 is deleted, and a new reader must be reset to the new start.
+//! allowed. Finally the oldest records of partition 0 are deleted, and a new reader must be reset to the new log start.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -32,7 +32,7 @@ const FAULT_PHASE: Duration = Duration::from_secs(15);
 const FETCH_WAIT: Duration = Duration::from_millis(500);
 const APPEND_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// What the clients of all nodes have seen. Clones share it.
+/// Records what the clients of all nodes have seen. Clones share the same state.
 #[derive(Clone, Default)]
 struct Oracle(Arc<Mutex<Observed>>);
 
@@ -44,7 +44,7 @@ struct Observed {
     positions: SortedMap<(Life, PartitionIndex), Offset>,
     /// How many events each reader has had.
     events: SortedMap<(Life, PartitionIndex), u32>,
-    /// The log start offset of partition 0. It is the only one whose records are deleted.
+    /// The log start offset of partition 0, the only partition whose records are deleted.
     log_start: Offset,
     acknowledged: u64,
     is_stopping: bool,

@@ -18,9 +18,9 @@ use crate::world::World;
 
 /// The number of partitions that the producers write to.
 const PARTITIONS: i32 = 3;
-/// Which partition is copied to which.
+/// The input and output partition of each consume-transform-produce client.
 const COPIED: [(i32, i32); 2] = [(0, PARTITIONS), (1, PARTITIONS + 1)];
-/// How long the faults go on.
+/// How long faults are injected.
 const FAULT_PHASE: Duration = Duration::from_secs(20);
 
 /// Runs the scenario.

@@ -38,7 +38,7 @@ pub fn run(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
     let configs = &[("retention.ms", "86400000")];
     cluster.complete(&mut clients, |here| async move { here.create_topic_with(1, 3, configs).await })?;
     cluster.complete(&mut clients, |here| here.write_keys(model.clone(), 30, None))?;
-    // Retention stops at the high watermark, which takes this long to reach its checkpoint.
+    // Retention deletes only below the high watermark, so wait until the high watermark has been checkpointed.
     cluster.run_for(Duration::from_secs(6))?;
     for id in cluster.alive() {
         cluster.crash(id, Death::PowerLoss);

@@ -1,4 +1,4 @@
-//! A consumer reads from the follower in its rack, promptly, and from the leader whenever that follower is unfit.
+//! A consumer reads promptly from the follower in its rack, and from the leader whenever that follower is not eligible.
 //!
 //! The consumer is passive. It has a fetch session, its fetches wait for minutes, and it switches brokers only when a
 //! response names a preferred read replica. It sets no `client.rack`, and reads only committed records.
@@ -36,9 +36,9 @@ const FAR: NodeId = NodeId(4);
 const SPARE: NodeId = NodeId(5);
 const BROKER_RESOURCE: i8 = 4;
 const FETCH_WAIT: Duration = Duration::from_mins(5);
-/// A few round trips, and far below the followers' own wait.
+/// Long enough for a few round trips, but far shorter than the time that a follower's fetch may wait.
 const PROMPTLY: Duration = Duration::from_millis(50);
-/// Enough for a change of metadata, and less than a follower takes to notice that it has stalled.
+/// Long enough for a metadata change to spread, but shorter than a follower takes to notice that it has stalled.
 const SOON: Duration = Duration::from_secs(1);
 
 struct Zones {
@@ -151,7 +151,7 @@ impl Zones {
         self.cluster.run_for(SOON)
     }
 
-    /// Produces a record, which must reach the consumer `within` that time of its acknowledgement. Returns its source.
+    /// Produces a record, and waits up to `within` for the consumer to get it. Returns the broker that served it.
     fn pass_record(&mut self, within: Duration) -> Result<NodeId> {
         self.act(|here| async move {
             let mut batch = BatchBuilder::new(Compression::None);

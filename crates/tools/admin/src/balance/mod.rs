@@ -86,9 +86,9 @@ impl Survey {
         Ok(Survey { cluster, status: Some(status), measured_ms: load.measured_ms, damaged })
     }
 
-    /// Treats the brokers with a failed log directory as cordoned, and returns their ids. Otherwise a plan could give
-    /// such a broker a partition that it still has in the failed directory, and the broker would not start once that is
-    /// repaired.
+    /// Treats the brokers with a failed log directory as cordoned, and returns their ids. Otherwise a plan could give a
+    /// broker a second copy of a partition in its failed directory. After the directory is repaired, the duplicate
+    /// would keep the broker from starting.
     pub fn close_damaged_brokers(&mut self) -> &[NodeId] {
         for broker in &mut self.cluster.brokers {
             if broker.state == BrokerState::Open && self.damaged.contains(&broker.id) {
@@ -158,7 +158,7 @@ impl Advice {
 }
 
 /// Sends a call to the controller. Returns `None` if the controller or the forwarding broker runs Kafka, or if the call
-/// is refused for good.
+/// is refused with a non-retriable error.
 fn ask_controller<C: Call>(client: &mut Client, call: &C) -> Result<Option<C::Answer>, Error> {
     match client.ask_if_served(None, "the balance", call) {
         Err(error @ Error::Refused { .. }) if !error.is_retriable() => Ok(None),

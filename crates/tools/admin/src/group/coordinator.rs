@@ -11,7 +11,7 @@ use crate::{Client, CoordinatorType, Error};
 /// The most bytes of offsets in one commit. A commit becomes one batch of `__consumer_offsets`, and by default a batch
 /// may be only a little larger than 1 MB.
 const COMMIT_BYTES_MAX: usize = 512 << 10;
-/// The size of a committed offset's record without the names of its group and topic, rounded up.
+/// The size of a committed offset's record, rounded up, excluding the group name, topic name and metadata.
 const COMMITTED_BYTES: usize = 64;
 
 /// A group as returned by ListGroups.

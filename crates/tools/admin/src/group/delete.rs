@@ -25,7 +25,7 @@ pub fn delete(client: &mut Client, group: &str) -> Result<(), Error> {
 /// Deletes the committed offsets of a group for the partitions of `offsets`, one topic after the other.
 ///
 /// # Errors
-/// A member of the group is subscribed to a topic. The offsets of the topics before it are deleted by then.
+/// A member of the group is subscribed to one of the topics. The offsets of earlier topics have already been deleted.
 pub fn delete_offsets(client: &mut Client, group: &str, offsets: &Offsets) -> Result<(), Error> {
     for (topic, indexes) in by_topic(offsets.keys().map(|(topic, index)| (topic.as_str(), *index))) {
         let partition = |index| OffsetDeleteRequestPartition { partition_index: PartitionIndex(index) };

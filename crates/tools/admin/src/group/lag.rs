@@ -1,4 +1,4 @@
-//! A group's lag: its committed offsets against the ends of their partitions.
+//! A group's lag: the distance from its committed offsets to the end offsets of their partitions.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ pub struct Row {
     pub end: Option<i64>,
     /// The client id and host of the member that the partition is assigned to.
     pub owner: Option<String>,
-    /// The timestamp of the first record that is not committed, if [`find_oldest`] has found one.
+    /// The timestamp of the first record that the group has not consumed, if [`find_oldest`] has found one.
     pub oldest: Option<Millis>,
 }
 
@@ -81,7 +81,7 @@ fn rows(client: &mut Client, described: &Described, waits: bool) -> Result<Vec<R
         let answered = client.end_offsets(&wanted)?;
         others.into_iter().map(|key| (key.clone(), answered.get(&key).copied())).collect()
     };
-    // The source topics of a streams task may differ in their number of partitions, so not all of its partitions exist.
+    // Drop assigned partitions that do not exist: the source topics of a streams task can differ in partition count.
     let all: Vec<_> =
         all.into_iter().filter(|key| committed.contains_key(key) || ends.contains_key(key)).collect();
     let rows = all.into_iter().map(|key| Row {

@@ -73,8 +73,8 @@ pub(super) fn describe(client: &mut Client, node: NodeId, group: &str) -> Result
     })
 }
 
-/// Returns the stored state of the `wanted` partitions, or of all that the group has. An error for a partition fails
-/// the call only if the partition was named. A group that does not exist has no partitions.
+/// Returns the stored state of the `wanted` partitions, or of all the group's partitions if `wanted` is `None`. In the
+/// latter case, errors of single partitions are ignored. A group that does not exist has no partitions.
 ///
 /// # Errors
 /// The coordinator cannot be reached, or refuses the request.

@@ -1,7 +1,7 @@
 //! The lag of many groups at once, summed by topic.
 //!
-//! Groups are asked for in batches, and the end offset of a partition is fetched once. Only the sums are kept, so the
-//! memory does not grow with groups times partitions.
+//! Groups are queried in batches, and the end offset of a partition is fetched once. Only the sums are kept, so memory
+//! use does not grow with the product of groups and partitions.
 
 use std::time::Duration;
 
@@ -127,7 +127,7 @@ pub fn sum_by_topic(partitions: impl Iterator<Item = (String, Total)>) -> Totals
     totals
 }
 
-/// End offsets by topic and partition; `None` if the leader did not tell it.
+/// End offsets by topic and partition; `None` if the leader did not report the offset.
 type Ends = SortedMap<(String, i32), Option<i64>>;
 
 fn fetch_missing_ends(

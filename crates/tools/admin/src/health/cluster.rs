@@ -84,7 +84,7 @@ impl Judged<'_> {
     }
 }
 
-/// Judges every partition, by the metadata and by what its leader reports.
+/// Determines each partition's worst trouble, from the metadata and from what its leader reports.
 pub fn partitions(facts: &Facts) -> Vec<Judged<'_>> {
     let unserved = facts.unserved().flat_map(|(id, _, names)| names.iter().map(move |name| (id, &**name)));
     let unserved: SortedSet<(NodeId, &str)> = unserved.collect();
@@ -222,8 +222,8 @@ fn explain(facts: &Facts, trouble: Trouble, brokers: &[i32]) -> (String, &'stati
     }
 }
 
-/// Finds the partitions that refuse writes with `acks=all`. Only under-replicated topics are looked at. Those are
-/// reported already, so a failure to read their settings is not reported as well.
+/// Finds the partitions that refuse writes with `acks=all`, among the under-replicated ones. Returns `None` if the
+/// topics' settings cannot be read, since the partitions are already reported as under-replicated.
 pub(super) fn under_min_isr(client: &mut Client, facts: &Facts) -> Option<Finding> {
     let is_reduced = |partition: &Partition| partition.trouble() == Some(Trouble::UnderReplicated);
     let mut topics: Vec<&Topic> =
@@ -260,8 +260,8 @@ fn counted_apart(own: usize, internal: usize, what: &str) -> String {
     }
 }
 
-/// Judges the free space of each writable log directory. Less than `percent_min` of its disk is a warning, and so
-/// is a volume that slows producers down.
+/// Checks each writable log directory, and warns if less than `percent_min` percent of its disk is free. Also warns
+/// about volumes that are so busy that they slow producers down.
 pub fn disks(facts: &Facts, percent_min: u64) -> Vec<Finding> {
     let writable = facts.known_dirs().filter(|(_, dir)| dir.trouble().is_none());
     let saturated = facts.saturated.iter().map(|(id, volume)| {
@@ -275,7 +275,7 @@ pub fn disks(facts: &Facts, percent_min: u64) -> Vec<Finding> {
         .collect()
 }
 
-/// Judges the free space of the disk at `place`.
+/// Checks the free space of the disk at `place`.
 pub fn free_space(place: &str, space: Space, percent_min: u64) -> Finding {
     let text = format!("{place} has {} of {} free", size(space.free), size(space.total));
     let remedy =

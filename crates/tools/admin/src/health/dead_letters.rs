@@ -15,7 +15,7 @@ use crate::{Client, Error, Owner, Setting};
 const ABOUT: &str = "dead letters";
 const ENABLE_KEY: &str = "errors.deadletterqueue.group.enable";
 const LIMIT_KEY: &str = "max.message.bytes";
-/// The `share.version` that has dead-letter queues.
+/// The lowest `share.version` that supports dead-letter queues.
 const LEVEL: i16 = 2;
 
 /// What is known about the dead-letter queue of one group.
@@ -41,7 +41,7 @@ struct Target {
     unwritable: usize,
 }
 
-/// Checks every group that has a dead-letter topic. Finds nothing in a cluster without one.
+/// Checks every group that has a dead-letter topic.
 ///
 /// With `is_in_trouble`, it stops at the first group that cannot be checked, because in an unhealthy cluster each
 /// further group may cost a timeout.
@@ -77,8 +77,8 @@ pub(super) fn check(client: &mut Client, is_in_trouble: bool) -> Vec<Finding> {
 
 /// Returns the groups that have a dead-letter topic, or may have one.
 fn candidates(client: &mut Client) -> SortedSet<String> {
-    // The user may not be allowed to list the groups with configs, and an older broker cannot list them. Then check all
-    // share groups.
+    // Listing the groups that have configs fails for an unauthorized user and on an older broker. In that case, check
+    // all share groups.
     let groups = match client.configured_groups() {
         Ok(groups) => groups.into_iter().collect(),
         Err(_) => share_groups(client),

@@ -11,7 +11,7 @@ use crate::text::{counted, named, quoted};
 const ABOUT: &str = "queue";
 const LIMIT_KEY: &str = "chronik.share.partition.max.lookahead.records";
 
-/// Judges the share partitions that `brokers` lead.
+/// Checks the share partitions that `brokers` lead.
 pub(super) fn check(client: &mut Client, brokers: &[NodeId]) -> Vec<Finding> {
     Deferred::by_group(client, brokers).iter().flat_map(|(group, found)| deferred(group, found)).collect()
 }

@@ -103,7 +103,7 @@ pub fn mirror(mirror: &Mirror, progress: &Progress) -> Vec<Finding> {
     findings
 }
 
-/// Warns of the ids that [`Mirror::colliding_producers`] has found.
+/// Returns a warning about the producer ids that [`Mirror::colliding_producers`] has found, if there are any.
 pub fn colliding_producers(mirror: &str, ids: &[i64]) -> Option<Finding> {
     let text = format!("{mirror}: producers of this cluster have ids that also occur in mirrored partitions");
     let remedy =
@@ -112,7 +112,8 @@ pub fn colliding_producers(mirror: &str, ids: &[i64]) -> Option<Finding> {
     (!ids.is_empty()).then(|| Finding::warning(ABOUT, text, remedy).because(named(&ids)))
 }
 
-/// Reports the topics that take writes on neither side, because a failed cut-over has not yet opened the source.
+/// Reports the topics that neither cluster accepts writes for, because a cut-over failed and the source is still
+/// fenced.
 fn held(name: &str, progress: &Progress) -> Option<Finding> {
     let topics = progress.topics.iter().filter(|topic| topic.state == MirrorState::Unfencing);
     let topics: Vec<String> = topics.map(|topic| topic.name.clone()).collect();
@@ -121,8 +122,8 @@ fn held(name: &str, progress: &Progress) -> Option<Finding> {
     (!topics.is_empty()).then(|| Finding::wrong(ABOUT, text, remedy).because(named(&topics)))
 }
 
-/// Has a broker test the connection to the source of the mirror `name`, with the changes in `definition` applied, and
-/// its access to the source's `topics`.
+/// Asks a broker to test its connection to the source of the mirror `name`, and its access to `topics` there. The test
+/// uses the mirror's settings with the changes in `definition` applied.
 ///
 /// # Errors
 /// The broker does not answer, or cannot reach the source.

@@ -1,8 +1,8 @@
-//! Judges a cluster's health, for `cluster status`, `doctor` and the console.
+//! Checks a cluster's health, for `cluster status`, `doctor` and the console.
 //!
 //! Anything that is unavailable or unsafe is [`Severity::Wrong`], and all three report it. The console also shows
-//! warnings, and `doctor` also shows the checks that passed. A check sends further requests only if its feature is in
-//! use, or if the [`Facts`] point to a problem.
+//! warnings, and `doctor` also shows the checks that passed. A check sends expensive requests only if its feature is
+//! in use, or if the [`Facts`] point to a problem.
 
 mod access;
 mod balance;

@@ -21,7 +21,7 @@ const RELIEVE: &str = "this is expected while a backlog is copied; otherwise com
 const SHARE: &str = "if the broker's own link is the limit, set its rate, so that consumers leave room for producers and \
                      followers: `chronik config set chronik.network.link.bytes.per.second=BYTES`";
 
-/// Judges the connections of the brokers that report them.
+/// Checks the connection statistics of every broker that reports them.
 pub fn network(client: &mut Client, facts: &Facts) -> Vec<Finding> {
     let ask = |id| Some((id, client.ask_if_served(Some(id), "the network", &DescribeNetwork {}).ok()??));
     judge(&super::answering(facts).into_iter().filter_map(ask).collect::<Vec<_>>())

@@ -13,7 +13,7 @@ const ABOUT: &str = "schedule";
 /// A schedule whose records are later than this is reported as wrong.
 const LATE_MS_MAX: i64 = 60_000;
 
-/// Judges all schedules that the user may describe, by what `brokers` report.
+/// Checks all schedules that the user may describe, using the state that `brokers` report.
 pub(super) fn check(client: &mut Client, facts: &Facts, brokers: &[NodeId]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for one in Schedule::among(client, &facts.topics, brokers) {

@@ -10,7 +10,7 @@ use crate::text::counted;
 use crate::text::time::lag;
 
 const ABOUT: &str = "table";
-/// A table gets a warning once it is behind its topic by this much more than its commit interval.
+/// A table gets a warning once its lag exceeds its commit interval by this much.
 const BEHIND_MS_MAX: u64 = 15 * 60_000;
 const WAITING: &str = "meanwhile retention and compaction wait for the table, so the disks fill";
 

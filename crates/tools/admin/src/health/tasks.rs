@@ -10,8 +10,8 @@ use crate::Client;
 const ABOUT: &str = "tasks";
 /// A problem that is younger than this is only a warning.
 const LASTING_MS: u64 = 60_000;
-/// The kinds of task whose problems, except panics, are left to their service's own check. That check also knows which
-/// work they delay.
+/// The kinds of task for which this check reports only panics. Their services have their own health checks, which can
+/// also say what work a problem delays.
 const JUDGED_BY_SERVICE: [&str; 4] = ["mirror", "schedule", "table", "tier-store"];
 
 pub(super) fn check(client: &mut Client, brokers: &[NodeId]) -> Vec<Finding> {

@@ -31,7 +31,7 @@ pub(super) fn check(client: &mut Client, facts: &Facts) -> Vec<Finding> {
     })
 }
 
-/// Has each broker test its object store. This reveals wrong credentials before a topic depends on them.
+/// Asks each broker to test its object store. This reveals wrong credentials before a topic depends on them.
 pub fn try_stores(client: &mut Client, facts: &Facts) -> Vec<Finding> {
     // Skip the brokers that do not answer: another check reports them.
     let answering: SortedSet<_> = facts.known_dirs().map(|(id, _)| id).collect();

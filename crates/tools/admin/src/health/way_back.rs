@@ -13,7 +13,7 @@ use crate::text::named;
 use crate::{Client, Owner, Source};
 
 const ABOUT: &str = "way back";
-/// The prefix of the group settings for pauses and for order by key.
+/// The prefix of the share group settings for retry pauses and per-key ordering.
 const GROUP_PREFIX: &str = "chronik.share.";
 
 /// Returns a finding for each feature in use that Kafka lacks. Their severity is `Fine`, because they matter only for a
@@ -60,7 +60,7 @@ fn tables(client: &mut Client, facts: &Facts) -> Vec<String> {
 fn user_prefixes(client: &mut Client, facts: &Facts) -> Vec<String> {
     const KEY: &str = "chronik.sasl.oauthbearer.user.prefix";
     let Some(id) = answering(facts).pop() else { return Vec::new() };
-    // A broker lists the key without a listener's name only if it is asked for it.
+    // Request the key without a listener prefix explicitly, because a broker omits it from the full list.
     let general = client.setting(Owner::Broker(id), KEY).ok().flatten();
     let settings = client.settings(&Owner::Broker(id)).unwrap_or_default().into_iter();
     let of_listeners = settings.filter(|one| one.name.ends_with(KEY)).filter_map(|one| one.value);

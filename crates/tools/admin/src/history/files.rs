@@ -19,8 +19,8 @@ struct Listing {
     snapshots: Vec<(SnapshotId, PathBuf)>,
 }
 
-/// Reads the log from offset 0 or, if its start was deleted, the oldest snapshot that covers the gap and then the log
-/// after it.
+/// Reads the log from offset 0. If the start of the log was deleted, reads the oldest snapshot that covers the deleted
+/// part, and then the rest of the log.
 ///
 /// # Errors
 /// A file cannot be read or decoded, neither the log's start nor a snapshot is there, or `each` fails.

@@ -23,7 +23,7 @@ const OVERTIME: Duration = Duration::from_secs(30);
 /// How to cut over.
 #[derive(Clone, Copy, Debug)]
 pub struct Cutover {
-    /// Whether the source's topics are made to refuse producers.
+    /// Whether to fence the source's topics, so that they refuse writes.
     pub fences: bool,
     pub lag_max: Duration,
     /// Whether to cut over despite a high lag, or producers that still write to the source.
@@ -31,9 +31,9 @@ pub struct Cutover {
 }
 
 impl Mirror {
-    /// Checks that the topics can be cut over. Brokers detect producers that still write to the source only while a
-    /// topic forwards. This function therefore switches the topics to forwarding for [`QUIET`], minus the time for
-    /// which the source has already been watched. `announce` is called with the length of that wait.
+    /// Checks that the topics can be cut over. Brokers can detect producers that still write to the source only while a
+    /// topic forwards its writes there. This function therefore switches the topics to forwarding until the source has
+    /// been watched for [`QUIET`]. `announce` is called with the length of the wait.
     ///
     /// # Errors
     /// The topics cannot be cut over, or not safely. The message says why.
@@ -114,11 +114,11 @@ impl Mirror {
         Ok(())
     }
 
-    /// Cuts over all topics that the mirror fills, together, and waits until they have moved. Cancels the cut-over when
-    /// the client's timeout has passed.
+    /// Cuts over all of the mirror's read-only topics together, and waits until they have moved. Cancels the cut-over
+    /// when the client's timeout has passed.
     ///
     /// # Errors
-    /// The cut-over is refused, has failed, or was called off.
+    /// The cut-over is refused, has failed, or was cancelled.
     pub fn cut_over(&self, client: &mut Client, cutover: Cutover) -> Result<()> {
         if cutover.fences != self.config.fences {
             let key = MirrorConfig::key(self.name(), "fence.enable");
@@ -197,7 +197,7 @@ fn left_to_watch(progress: &Progress) -> Duration {
     QUIET.saturating_sub(Duration::from_millis(watched_ms.unsigned_abs()))
 }
 
-/// Names a producer in a sentence.
+/// Describes a producer for an error message.
 fn producer(one: &UnmovedProducer) -> String {
     match one.producer_id {
         -1 => "producers without idempotence".to_owned(),

@@ -41,7 +41,7 @@ impl Definition {
     /// empty, the file's `bootstrap.servers` are used.
     ///
     /// # Errors
-    /// The file, or a store that it names, cannot be read or is too large.
+    /// The file, or a key store or trust store that it refers to, cannot be read or is too large.
     pub fn of_source(servers: &[String], file: Option<&Path>) -> Result<Definition> {
         let (login, of_file) = file.map(read_login).transpose()?.unzip();
         let of_file =
@@ -50,7 +50,7 @@ impl Definition {
         Ok(Definition { source, login, ..Definition::default() })
     }
 
-    /// Returns the changes of the cluster's settings that give the mirror `name` this definition.
+    /// Returns the cluster config changes that apply this definition to the mirror `name`.
     pub fn changes(&self, name: &str) -> Changes {
         let pairs = |pairs: &Vec<(String, String)>| {
             joined(pairs.iter().map(|(key, value)| format!("{key}={value}")), ",")

@@ -38,13 +38,13 @@ pub use verify::{Judged, Significance, Verified, Verify};
 
 /// The most partitions that one request to the controller changes.
 const PARTITIONS_MAX: usize = 10_000;
-/// In that limit, each topic counts as this many extra partitions, because of the size of its settings.
+/// Each topic counts as this many extra partitions towards [`PARTITIONS_MAX`], because of the size of its settings.
 const TOPIC_WEIGHT: usize = 10;
 /// How long a broker may take to learn of a new mirror, and the pause between two attempts to ask it.
 const NOTICED_WITHIN: Duration = Duration::from_secs(2);
 const NOTICE_PAUSE: Duration = Duration::from_millis(50);
 
-/// A mirror, with the topics that it fills or has filled.
+/// A mirror, with the topics that it copies or has copied.
 #[derive(Clone)]
 pub struct Mirror {
     /// The mirror's settings, without the login, which brokers do not reveal.
@@ -62,7 +62,7 @@ pub struct Mirrored {
     pub of: MirroredTopic,
 }
 
-/// A change of the topics' state that the controller makes on its own, without contacting the source.
+/// A state change for a mirror's topics that the controller can apply without contacting the source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verb {
     Pause,
@@ -71,7 +71,7 @@ pub enum Verb {
 }
 
 impl Verb {
-    /// Returns the state of the topics afterwards.
+    /// Returns the state that this verb puts topics in.
     pub fn state(self) -> MirrorState {
         match self {
             Verb::Pause => MirrorState::Paused,
@@ -80,8 +80,8 @@ impl Verb {
         }
     }
 
-    /// Whether the verb changes a topic in `state`. `resume` ends forwarding only for topics that the user has named
-    /// (`is_named`), because their producers then fail.
+    /// Whether the verb changes a topic in `state`. Ending forwarding makes a topic's producers fail, so `Resume` does
+    /// that only for topics that the user has listed explicitly (`is_named`).
     pub fn applies(self, state: MirrorState, is_named: bool) -> bool {
         use MirrorState::{Forwarding, Mirroring, Paused, Stopping};
         match self {
@@ -113,7 +113,8 @@ pub fn configs(client: &mut Client) -> Result<Vec<MirrorConfig>, Error> {
     Ok(MirrorConfig::all(&values))
 }
 
-/// Returns those of `topics` that have or had a mirror, and the names of those whose settings the user may not read.
+/// Filters `topics` to the ones that have or had a mirror. Also returns the names of the topics whose settings the user
+/// may not read.
 ///
 /// # Errors
 /// The cluster does not respond.
@@ -134,8 +135,8 @@ pub fn mirrored(client: &mut Client, topics: &[Topic]) -> Result<(Vec<Mirrored>,
     Ok((found, hidden))
 }
 
-/// Returns those of `topics` that a mirror fills, as far as the user may see. If the cluster has no mirror, no topic is
-/// queried.
+/// Filters `topics` to the read-only copies of any mirror, as far as the user may see. If the cluster has no mirror, no
+/// topic is queried.
 pub fn filled(client: &mut Client, topics: &[Topic]) -> SortedMap<String, MirroredTopic> {
     if configs(client).unwrap_or_default().is_empty() {
         return SortedMap::new();
@@ -164,7 +165,7 @@ impl Mirror {
         Ok(configs.into_iter().map(with_topics).collect())
     }
 
-    /// Returns the mirror of this name, with those of its topics that match `wanted`, or with all if that is empty.
+    /// Returns the mirror `name`. If `wanted` is not empty, only the topics that match it are included.
     ///
     /// # Errors
     /// There is no such mirror, or a name or pattern matches none of its topics.
@@ -226,7 +227,7 @@ impl Mirror {
         if is_whole || !unlike.iter().any(is_other) {
             self.forward_new_topics(client, forwards)?;
         }
-        // A pattern may have brought another topic in the meantime.
+        // The brokers may have started mirroring another topic that matches a pattern, so update that one too.
         let after = is_whole.then(|| Mirror::named(client, self.name(), &[])).transpose()?;
         let new: Vec<_> = after.iter().flat_map(|after| after.topics_in(&applies)).filter(is_other).collect();
         self.set(client, &new, verb.state())?;
@@ -245,7 +246,7 @@ impl Mirror {
     /// Deletes the mirror. Its topics stay, as ordinary ones.
     ///
     /// # Errors
-    /// It still fills a topic.
+    /// The mirror still has a read-only topic.
     pub fn delete(&self, client: &mut Client) -> Result<()> {
         let name = self.name();
         let filled = names(&self.topics_in(&MirrorState::is_read_only));
@@ -271,8 +272,8 @@ impl Mirror {
         if counts.is_empty() { "no topics".to_owned() } else { counts.join(", ") }
     }
 
-    /// Fails if the user may not see some topics. A command that is meant for all of the mirror's topics would miss
-    /// those.
+    /// Fails if the user may not read the settings of some topic. That topic may belong to the mirror, and a command
+    /// would silently skip it.
     fn ensure_visible(&self) -> Result<()> {
         ensure!(
             self.hidden.is_empty(),

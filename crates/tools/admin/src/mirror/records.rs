@@ -1,7 +1,7 @@
 //! Compares the committed records of both clusters, and the last value of each key (`mirror verify --batches`).
 //!
-//! In each call, a broker compares the records of one fetch. The clusters compact independently, so a record that one
-//! of them lacks is a difference only if no later record has its key. This module tracks those keys across calls.
+//! In each call, a broker compares the records of one fetch. The clusters compact independently, so a record that is
+//! missing on one side is a difference only if no later record has its key. This module tracks such keys across calls.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::{Client, platform};
 
 /// The most calls at a time.
 const CALLS_MAX: usize = 16;
-/// About what one call reads from the source.
+/// Roughly how many bytes one call reads from the source.
 const CALL_BYTES: u64 = 1 << 20;
 /// If a round of concurrent calls takes longer than this, the link to the source is the bottleneck, and the next round
 /// has fewer calls.
@@ -29,7 +29,8 @@ struct Scan {
     call: CompareMirrorRecords,
     /// The calls that read each cluster's log beyond the shared offsets, where a key may have a newer value.
     tails: Vec<CompareMirrorRecords>,
-    /// The keys whose latest value so far exists only at the source, or only here, each with that value's offset.
+    /// The keys whose latest value so far exists only at the source, each with that value's offset. `only_here` is the
+    /// same for this cluster.
     only_there: SortedMap<u64, Offset>,
     only_here: SortedMap<u64, Offset>,
     compacted: usize,

@@ -11,7 +11,7 @@ use crate::{Client, platform};
 
 const POLL: Duration = Duration::from_millis(100);
 
-/// How a failed partition comes to follow the source again.
+/// How a failed partition is made to follow the source again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Recovery {
     /// The records that the source does not have are saved for `chronik salvage`, and truncated.
@@ -38,7 +38,7 @@ pub fn remedy(mirror: &str, one: &PartitionStatus) -> Option<String> {
 }
 
 impl Mirror {
-    /// Returns the topics that have a failed partition. `progress` is this mirror's.
+    /// Returns the topics that have a failed partition according to `progress`, which must belong to this mirror.
     pub fn failed(&self, progress: &Progress) -> Vec<&Mirrored> {
         self.failed_or_short(progress, &[])
     }

@@ -15,7 +15,7 @@ const SCHEMAS: &str = RegistryConfig::DEFAULT_TOPIC;
 /// What to mirror.
 #[derive(Clone, Debug, Default)]
 pub struct Start {
-    /// Names and patterns. The mirror keeps the patterns, for topics that the source gets later.
+    /// Topic names and patterns. The mirror stores the patterns, to match topics that are created at the source later.
     pub topics: Vec<String>,
     /// The timestamp from which to copy; `None` copies all records.
     pub from: Option<Millis>,
@@ -40,7 +40,7 @@ impl Start {
 /// The outcome of a [`Start`].
 #[derive(Debug, Default)]
 pub struct Started {
-    /// The topics that the mirror now fills, or already did.
+    /// The selected topics that are now mirrored, including any that already were.
     pub topics: Vec<SourceTopic>,
     pub refusals: Vec<Refusal>,
     /// Whether the source has a schema registry topic that was not selected, and so is not mirrored.
@@ -106,7 +106,7 @@ impl Mirror {
         }
     }
 
-    /// Checks that the source has each of `wanted` that is not a pattern.
+    /// Checks that every topic name in `wanted` exists at the source. Patterns are skipped.
     pub(super) fn ensure_found(&self, survey: &Survey, wanted: &[String]) -> Result<()> {
         let is_missing =
             |name: &&String| !is_pattern(name) && survey.topics.iter().all(|one| one.name != **name);

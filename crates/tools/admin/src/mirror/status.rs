@@ -11,10 +11,10 @@ use crate::{Client, Error, Topic, platform};
 /// A producer is in use if it has written this recently.
 const IN_USE_MS: i64 = 600_000;
 
-/// What the brokers report of a mirror.
+/// What the brokers report about a mirror.
 #[derive(Default)]
 pub struct Progress {
-    /// One for each of the mirror's topics, in their order.
+    /// One entry for each topic, in the order of [`Mirror::topics`].
     pub topics: Vec<TopicProgress>,
     /// The problems by area and text, each with the brokers that report it.
     pub problems: SortedMap<(String, String), Vec<NodeId>>,
@@ -26,7 +26,7 @@ pub struct Progress {
     pub groups: Vec<GroupStatus>,
 }
 
-/// The copy of one topic.
+/// The progress of one mirrored topic.
 pub struct TopicProgress {
     pub name: String,
     pub state: MirrorState,
@@ -41,8 +41,8 @@ impl TopicProgress {
         self.partitions.iter().try_fold(0, |lag, one| Some(one.as_ref()?.lag_ms?.max(lag)))
     }
 
-    /// Returns the sum of the offsets by which the partitions trail the source's last known end offsets. `None` if one
-    /// of those is unknown.
+    /// Returns the total number of offsets by which the partitions trail the source. Returns `None` if the source's end
+    /// offset is unknown for any partition.
     pub fn lag_offsets(&self) -> Option<i64> {
         let behind = |one: &PartitionStatus| Some((one.source_end? - one.end).max(0));
         self.partitions.iter().map(|one| behind(one.as_ref()?)).sum()
@@ -55,7 +55,7 @@ impl TopicProgress {
 }
 
 impl Progress {
-    /// Returns the highest lag of the topics that the mirror fills, if there are any and it is known for all.
+    /// Returns the highest lag of the read-only topics. Returns `None` if there are none, or if any lag is unknown.
     pub fn lag_ms(&self) -> Option<i64> {
         let mut filled = self.topics.iter().filter(|topic| topic.state.is_read_only()).peekable();
         filled.peek()?;

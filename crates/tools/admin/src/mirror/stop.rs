@@ -18,7 +18,7 @@ const STATUS_TIMEOUT: Duration = Duration::from_millis(100);
 #[derive(Debug, Default)]
 pub struct Stopped {
     pub topics: Vec<String>,
-    /// The lag at the failover. Records that the source committed within this time before it may be missing.
+    /// The lag at the failover. Records that the source committed in the last `lag_ms` before it may be missing.
     pub lag_ms: Option<i64>,
     pub aborted: Vec<Aborted>,
     /// Why `aborted` may be incomplete.
@@ -52,7 +52,7 @@ impl Mirror {
         self.ensure_visible()?;
         if is_whole && (!self.config.topics.is_empty() || self.config.forwards) {
             self.forget_patterns(client)?;
-            // A pattern may have brought another topic in the meantime.
+            // Reload the mirror: the brokers may have started another topic before the patterns were removed.
             let mut now = Mirror::named(client, self.name(), &[])?;
             now.config.topics.clear();
             now.config.forwards = false;
@@ -81,7 +81,7 @@ impl Mirror {
     }
 }
 
-/// Names a partition whose producers were not read, because it has no leader.
+/// Returns a message about the first partition without a leader, whose producers could not be read.
 fn leaderless(topics: &[Topic]) -> Option<String> {
     topics.iter().find_map(|topic| {
         let partition = topic.partitions.iter().find(|one| one.leader.is_none())?;

@@ -70,7 +70,7 @@ impl Judged<'_> {
 }
 
 impl Verified {
-    /// Returns all differences, those that block last.
+    /// Returns all differences, with the blocking ones last.
     pub fn differences(&self) -> Vec<Judged<'_>> {
         let mut all = Vec::new();
         for (&kind, comparison) in &self.kinds {
@@ -111,11 +111,11 @@ impl Verified {
 }
 
 impl Mirror {
-    /// Compares the clusters. Repeats that for up to `verify.wait` while there is a blocking difference that the mirror
-    /// may still remove. Afterwards `self` also has the topics that were started in the meantime.
+    /// Compares the clusters. While there is a blocking difference that the mirror may still resolve, retries for up to
+    /// `verify.wait`. Also reloads `self`, so that it includes the topics that were started in the meantime.
     ///
     /// # Errors
-    /// The source or this cluster cannot be reached, or the user lacks a right here.
+    /// The source or this cluster cannot be reached, or the user is not authorized in this cluster.
     pub fn verify(&mut self, client: &mut Client, verify: &Verify) -> Result<Verified> {
         self.verify_within(client, verify, false)
     }
@@ -218,7 +218,7 @@ impl Mirror {
             unrelated.extend(others.filter(|one| one.has_offsets).map(|one| one.name));
             found.differences.retain(|one| kind != StateKind::GroupSetting || !unrelated.contains(&one.name));
             self.compare_groups(client, found, is_cutover)?;
-            // Until the cut-over, applications are expected to use the source, so that does not block.
+            // Until the cut-over, applications are expected to use the source, so an `InUse` verdict does not block.
             for one in found.differences.iter_mut().filter(|one| one.verdict == Verdict::InUse && is_copying)
             {
                 one.impact = Impact::Nothing;
@@ -284,9 +284,9 @@ impl Mirror {
         Ok(())
     }
 
-    /// Reports the mirrored topics in which a group that no longer follows the source is further here than there. That
-    /// is expected if the group has moved. If its members are still at the source, another application has used its id
-    /// here.
+    /// For a group whose offsets are no longer mirrored, reports the topics in which its offset in this cluster is
+    /// ahead of the source's. That is expected if the group has moved. If its members are still at the source, another
+    /// application has used the group id in this cluster.
     fn report_ahead(
         &self,
         client: &mut Client,

@@ -158,7 +158,7 @@ impl Member {
         if self.membership.heartbeat(client)? {
             self.leaders = None;
         }
-        // Any failure below leaves `self.leaders` empty, so that the next attempt has new metadata.
+        // Any failure below leaves `self.leaders` as `None`, so that the next attempt fetches new metadata.
         let (leaders, is_complete) = match self.leaders.take() {
             Some(leaders) => (leaders, true),
             None => self.find_leaders(client)?,
@@ -169,7 +169,7 @@ impl Member {
             self.leaders = is_complete.then_some(leaders);
             return Ok(Vec::new());
         };
-        // An idle leader must not delay the records of a busy one.
+        // Wait only briefly if a recent poll returned records, so that an idle leader does not delay a busy one.
         let wait_ms =
             if self.empty_polls < leaders.len() { BUSY_WAIT_MS } else { WAIT_MS / leaders.len() as i32 };
         let mut session = self.sessions.remove(leader).unwrap_or_default();

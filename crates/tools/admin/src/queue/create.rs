@@ -26,7 +26,7 @@ pub fn is_queue_key(key: &str) -> bool {
     ["share.", "chronik.share.", "errors.deadletterqueue."].iter().any(|prefix| key.starts_with(prefix))
 }
 
-/// Finds out what `group` lacks to be a queue of `topics`.
+/// Determines what must still be created for `group` to be a work queue on `topics`.
 ///
 /// # Errors
 /// The group has another type, or cannot be described.

@@ -1,4 +1,4 @@
-//! The records of a share group that are paused until their next attempt, or blocked behind a record of their key.
+//! A share group's deferred records: paused until their next attempt, or blocked behind a record with the same key.
 //!
 //! Only the partition leaders know these records, and only after the group's first fetch.
 
@@ -65,7 +65,7 @@ impl Deferred {
         groups
     }
 
-    /// Adds up one count of the partitions.
+    /// Sums `count` over all partitions.
     pub fn sum(&self, count: fn(&Status) -> u64) -> u64 {
         self.partitions.iter().map(count).sum()
     }
@@ -108,7 +108,7 @@ impl Deferred {
     /// how many records were changed.
     ///
     /// # Errors
-    /// The client may not read group or topic, or a leader does not answer.
+    /// The client may not read the group or the topic, or a leader does not answer.
     pub fn change(&self, client: &mut Client, action: Action, offsets: Option<&[i64]>) -> Result<u64, Error> {
         let action = match action {
             Action::Cancel => share::Action::Cancel,

@@ -1,8 +1,8 @@
 //! Reads a share group's dead letters (KIP-1191), from where the last redrive has stopped.
 //!
 //! A redrive puts the records of dead letters back into their queue. Several groups may use one dead-letter topic; a
-//! header names the group. The progress of redrives is stored as the start offsets of a second share group, because
-//! those never expire, while committed offsets do.
+//! header identifies the group. Redrive progress is stored as the start offsets of a second share group, because start
+//! offsets never expire, unlike committed offsets.
 
 use std::fmt;
 
@@ -20,7 +20,7 @@ pub const TOPIC_KEY: &str = "errors.deadletterqueue.topic.name";
 pub const COPY_KEY: &str = "errors.deadletterqueue.copy.record.enable";
 const FETCH_BYTES: i32 = 256 << 10;
 
-/// The record that a dead letter stands for.
+/// The position of the original record that a dead letter refers to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Origin {
     pub topic: String,

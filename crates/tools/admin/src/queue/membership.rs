@@ -68,8 +68,8 @@ impl Membership {
     }
 
     fn send(&mut self, client: &mut Client, epoch: i32) -> Result<bool, Error> {
-        // After a failure the coordinator is looked up again, and the subscription is sent, which makes the coordinator
-        // repeat an assignment that may have been lost with its response.
+        // After a failure, look up the coordinator again and resend the subscription. That makes the coordinator repeat
+        // the assignment, in case the lost response contained one.
         let known = self.coordinator.take();
         let node = known.map_or_else(|| coordinator::find(client, &self.group), Ok)?;
         let is_full = epoch == JOIN || (known.is_none() && epoch != LEAVE);

@@ -165,8 +165,8 @@ impl Redrive {
         }
         let mut found = SortedMap::new();
         for ((name, partition), offsets) in wanted {
-            // Look the topic up before checking `self.partitions`, which also lacks topics that the client may not
-            // describe. Such a topic must be an error, or its letters would be skipped for good.
+            // Look the topic up first, so that an authorization failure is reported. `self.partitions` omits topics
+            // that the client may not describe, so checking only that would skip their letters permanently.
             if !self.topics.contains_key(&name) {
                 let topic = match self.client.topic(&name, false) {
                     Err(
@@ -199,7 +199,7 @@ impl Redrive {
     }
 }
 
-/// Returns a fingerprint of a letter's key, and of its fingerprint header or else its value.
+/// Hashes a letter's key together with its fingerprint header, or with its value if it has no such header.
 fn content(letter: &Record<'_>) -> String {
     let print = letter.headers.iter().find(|header| header.key == FINGERPRINT_HEADER.as_bytes());
     fingerprint(Millis(0), letter.key, print.map_or(letter.value, |header| header.value))

@@ -1,4 +1,4 @@
-//! Looks up the records that dead letters stand for, in their own topic.
+//! Looks up the original records of dead letters in their source topic.
 
 use anyhow::{Result, bail};
 use chronik_records::batch::Record;
@@ -31,8 +31,8 @@ pub(super) enum Source {
 }
 
 impl Owned {
-    /// Copies a record. In the console, the copy is charged to the `visitor`'s memory limit, and fails if it exceeds
-    /// that.
+    /// Copies a record. In the console, the copy is charged to `visitor`, which tracks the memory of one page request.
+    /// Fails if the request's limit is exceeded.
     pub(super) fn kept_for(visitor: Option<&Visitor>, record: &Record<'_>) -> Result<Owned, Refusal> {
         let headers = record.headers.iter().flat_map(|header| [Some(header.key), header.value]);
         let parts = headers.chain([record.key, record.value]).flatten();

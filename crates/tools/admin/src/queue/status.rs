@@ -62,7 +62,7 @@ pub struct Counts {
     pub lag: Option<i64>,
     pub waiting: Option<i64>,
     pub in_flight: Option<i64>,
-    /// Those of the waiting and in-flight records whose delivery has failed at least once.
+    /// The waiting and in-flight records whose delivery has failed at least once.
     pub redelivered: Option<i64>,
     /// Records whose dead letter is not durable yet.
     pub archiving: Option<i64>,
@@ -184,8 +184,8 @@ fn count_dead(client: &mut Client, group: &str) -> Result<(Dead, ByPartition)> {
     Ok((Dead::Letters { topic: name, is_complete: letters.is_at_end() }, counts))
 }
 
-/// Reads the timestamp of the first record from the start offset on, in the partitions that have lag. Where that
-/// is not allowed or takes too long, the leader's estimate remains.
+/// Sets [`Counts::oldest`] for the partitions that have lag, by reading the first record at or after the start offset.
+/// If the read fails or takes too long, the leader's estimate is kept.
 fn find_oldest(client: &mut Client, rows: &mut [Row], wanted: &Wanted) -> Result<(), Error> {
     let firsts = client.offsets_at(wanted, At::Beginning)?;
     let deadline = platform::elapsed() + READ_TIME;

@@ -35,7 +35,7 @@ impl CatalogReader {
     /// Reads the metadata topic up to its present end. Returns whether it exists.
     ///
     /// # Errors
-    /// The topic cannot be read, or holds a record that is not Kafka's.
+    /// The topic cannot be read, or one of its records cannot be decoded.
     pub fn catch_up(&mut self, client: &mut Client) -> Result<bool> {
         let topic = match client.topic(METADATA_TOPIC, false) {
             Err(Error::MissingTopic { .. }) => return Ok(false),

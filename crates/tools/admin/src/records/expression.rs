@@ -27,10 +27,10 @@ use crate::text::time;
 const TEXT_BYTES_MAX: usize = 1000;
 /// The deepest nesting of an expression. It bounds the stack of the parser and of the interpreter.
 const DEPTH_MAX: u16 = 32;
-/// The budget for one record. A step is a value, or [`STEP_BYTES`] of a text.
+/// The budget for one record. Each JSON value costs one step, and text costs one more for every [`STEP_BYTES`].
 const STEPS_MAX: usize = 1_000_000;
 const STEP_BYTES: usize = 32;
-/// The most characters of the interpreter's message, which may quote a whole value.
+/// The interpreter's error message is truncated to this many characters, because it may quote a whole value.
 const FAILURE_CHARS: usize = 200;
 const VARIABLES: [&str; 6] = ["key", "value", "headers", "partition", "offset", "timestamp"];
 /// The allowed functions. Each takes time in proportion to the size of its arguments.
@@ -57,7 +57,7 @@ const FUNCTIONS: [&str; 20] = [
     "getMilliseconds",
 ];
 
-/// A parsed expression, with the first errors that its evaluations have had.
+/// A parsed expression. It remembers the first errors from its evaluations.
 #[derive(Clone)]
 pub struct Expression {
     tree: IdedExpr,
@@ -278,7 +278,7 @@ impl Evaluation<'_> {
         1 + match json {
             Json::String(text) | Json::Number(text) => text.len() / STEP_BYTES,
             Json::Array(items) => items.iter().map(|one| item(self.measure(one))).sum(),
-            // A loop over a map gets its keys.
+            // A loop over a map iterates over its keys, so only the keys count as loop items.
             Json::Object(members) => members
                 .iter()
                 .map(|(name, value)| item(1 + name.len() / STEP_BYTES) + self.measure(value))

@@ -25,7 +25,7 @@ const DECOMPRESSED_BYTES_MAX: usize = 1 << 30;
 pub struct Fetched {
     pub partition: i32,
     pub(super) data: chronik_client::fetch::Fetched,
-    /// Whether the reader parses values as JSON, for which a node reserves more memory.
+    /// Whether the reader parses values as JSON. If so, the console reserves more memory for each batch.
     pub is_parsed: bool,
     visitor: Option<Arc<Visitor>>,
 }
@@ -45,7 +45,7 @@ pub fn fetch(
     fetch_as(client, topic, positions, Read { bytes_max: PARTITION_BYTES_MAX, wait, is_committed })
 }
 
-/// Fetches records that exist from one partition: the batch with `position.next`, and later ones up to `bytes_max`.
+/// Fetches from one partition: the batch that contains `position.next`, and later batches up to `bytes_max`.
 pub(crate) fn fetch_one(
     client: &mut Client,
     topic: &Topic,

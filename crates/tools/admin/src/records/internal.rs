@@ -1,7 +1,7 @@
 //! Decodes the records of the coordinators' topics for reading.
 //!
-//! Keys, and the values that operators look for, become JSON: committed offsets, classic groups and transactions. The
-//! other values are printed as they are stored.
+//! Keys become JSON, and so do the values that operators look at most: committed offsets, classic groups and
+//! transactions. Other values are printed in Rust's `Debug` format.
 
 use bytes::Bytes;
 use chronik_records::internal::group::{Change, GroupValue, OffsetValue, RECORD_TYPES};

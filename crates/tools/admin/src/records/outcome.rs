@@ -1,4 +1,4 @@
-//! Tells how the transactions of records ended, for a reader that shows them all (`read_uncommitted`).
+//! Determines whether each record's transaction was committed or aborted, for a `read_uncommitted` reader.
 //!
 //! A transaction ends with its producer's next marker, which is usually in the same fetch. If it is not, and the record
 //! is below the last stable offset, a second fetch with `read_committed` lists the aborted transactions.

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 pub(super) const MATCHES: &str = "matches";
 const PATTERNS_MAX: usize = 4;
 
-/// The patterns of one expression, by their text. One that has exceeded its memory is `None` from then on.
+/// The patterns of one expression, by their text. A pattern that exceeds its memory limit is replaced with `None`.
 #[derive(Clone, Default)]
 pub(super) struct Patterns(Arc<Mutex<SortedMap<String, Option<Pattern>>>>);
 
@@ -30,7 +30,7 @@ impl Patterns {
         Ok(())
     }
 
-    /// Defines `matches` for these patterns. Its results count only while [`Patterns::are_exhausted`] is false.
+    /// Defines `matches` for these patterns. Its results are valid only while [`Patterns::are_exhausted`] is false.
     pub(super) fn define(&self, context: &mut Context<'_, '_>) {
         let patterns = self.clone();
         let matches = move |This(text): This<Arc<String>>, pattern: Arc<String>| {

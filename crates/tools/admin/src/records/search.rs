@@ -30,7 +30,7 @@ pub struct KeySearch {
     wanted: Option<Wanted>,
     /// The key as JSON, if it may be the decoded form of a payload with a schema.
     decoded: Option<Json>,
-    /// By partition: where the last call began, and its answer.
+    /// For each partition, the offset at which the last search began, and the leader's answer.
     answers: SortedMap<i32, (i64, Covered)>,
 }
 
@@ -111,8 +111,8 @@ impl KeySearch {
         ready
     }
 
-    /// Sends one round of searches to the leaders. Returns whether one stopped at a schema for which the key had not
-    /// been encoded yet.
+    /// Sends one round of searches to the leaders. Returns whether any search stopped at a schema for which the key had
+    /// not been encoded yet.
     fn ask(
         &mut self,
         client: &Client,

@@ -118,7 +118,7 @@ impl Sender {
 }
 
 impl Written {
-    /// Adds a batch. Its `base` offset is negative if the leader has not told it.
+    /// Adds a batch. Its `base` offset is negative if the leader did not report one.
     fn add(&mut self, records: usize, base: i64) {
         self.records += records as u64;
         if base >= 0 {

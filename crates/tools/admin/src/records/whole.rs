@@ -15,8 +15,8 @@ use crate::{Client, Isolation, Topic};
 
 const READ: Read = Read { bytes_max: 4 << 20, wait: Duration::from_millis(500), is_committed: false };
 
-/// Calls `each` with the records of all partitions, from the offsets in `next` on or else from their starts, and
-/// advances `next`.
+/// Calls `each` with the records of all partitions, and advances `next`. A partition is read from its offset in `next`,
+/// or from its start if it has no entry.
 ///
 /// # Errors
 /// The topic cannot be read, or `each` fails.

@@ -1,4 +1,4 @@
-//! Chronik's own calls (docs/design/calls.md).
+//! Sends "calls": the admin requests that only Chronik brokers serve (docs/design/calls.md).
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ impl Client {
     /// Sends a call about `subject` to one broker, or with `None` to any.
     ///
     /// # Errors
-    /// The broker does not answer, or refuses. [`Error::Kafka`] if it has no calls at all.
+    /// The broker does not answer, or refuses. The error is [`Error::Kafka`] if the broker supports no calls.
     pub fn ask<C: Call>(
         &mut self,
         node: Option<NodeId>,

@@ -273,7 +273,7 @@ impl Client {
         Ok(value.filter(|value| !value.is_empty()))
     }
 
-    /// Like [`Client::setting`], just after `changes` were made, which the broker that is asked may not know yet.
+    /// Like [`Client::setting`], but prefers a value in `changes`, which the broker may not have applied yet.
     ///
     /// # Errors
     /// No broker answers, a resource does not exist, or the user may not describe its configs.

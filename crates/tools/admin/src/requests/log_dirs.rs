@@ -31,7 +31,7 @@ pub struct Storage {
     pub problems: Vec<BrokerProblem>,
     /// The volumes that are so busy that they slow producers down.
     pub saturated: Vec<BrokerProblem>,
-    /// The partitions that it leads whose last stable offset has stood still for some seconds, by topic and index.
+    /// The partitions led by this broker whose last stable offset has not advanced for some seconds.
     pub unstable: Vec<(String, i32)>,
 }
 

@@ -1,4 +1,4 @@
-//! The blocking client of the commands and the console: each call awaits the asynchronous one of `chronik_client`.
+//! The blocking client that the commands and the console use. It wraps the asynchronous client in `chronik_client`.
 //!
 //! It retries transient errors until a deadline, and also works against Apache Kafka. Its errors are shown to users, so
 //! they say what to do.
@@ -56,7 +56,7 @@ pub use wanted::{Wanted, by_topic, in_requests, led_partitions};
 
 /// The `client.id` of requests.
 const CLIENT_ID: &str = "chronik-cli";
-/// How much longer than the client's timeout a response may take, since a broker may use all of that itself.
+/// Extra time to wait for a response, because a broker may take the client's whole timeout before it responds.
 const GRACE: Duration = Duration::from_secs(1);
 
 /// Connection settings for a [`Client`].
@@ -99,7 +99,7 @@ pub struct Client {
     /// Extra clients with their own connections, for concurrent calls. `None` once such a call has failed; calls then
     /// run one by one.
     siblings: Option<Vec<Client>>,
-    /// The limits of the console's page request for which this client works; `None` in a command.
+    /// The limits of the console page request that this client serves; `None` in a command.
     pub(crate) visitor: Option<Arc<Visitor>>,
 }
 
@@ -169,7 +169,7 @@ impl Client {
         client.in_rack(self.topics.rack.clone())
     }
 
-    /// Has the client read records from replicas in `rack`, where the cluster offers that.
+    /// Makes the client fetch from replicas in `rack`, if the cluster supports follower fetching.
     pub fn in_rack(mut self, rack: Option<Arc<str>>) -> Client {
         self.topics.rack = rack;
         self

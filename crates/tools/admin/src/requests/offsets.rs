@@ -100,7 +100,7 @@ impl Client {
         self.look_up(wanted, at, true)
     }
 
-    /// Returns every partition of those of the named topics that exist and may be described.
+    /// Returns all partitions of the named topics, skipping topics that do not exist or may not be described.
     pub(crate) fn partitions_of(&mut self, names: SortedSet<&str>) -> Result<Vec<(String, i32)>, Error> {
         let names: Vec<&str> = names.into_iter().collect();
         let topics = self.retry(|client| client.topics_named(&names))?;

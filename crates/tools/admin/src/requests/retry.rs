@@ -43,7 +43,7 @@ impl Client {
         }
     }
 
-    /// Returns how calls to the leaders of partitions are retried.
+    /// Returns the retry policy for requests to partition leaders.
     pub(crate) fn at_leaders(&self) -> Retry {
         Retry {
             timeout: Some(self.bootstrap.timeout),
@@ -54,7 +54,7 @@ impl Client {
     }
 
     /// Whether a failed call to a leader is worth retrying. A refused login and a missing topic are not, so that the
-    /// user hears of them at once.
+    /// user sees these errors immediately.
     pub(crate) fn is_transient(error: &chronik_client::Error) -> bool {
         match error {
             chronik_client::Error::Call { error: CallError::Broken(broken), .. } => {

@@ -28,7 +28,7 @@ pub struct Security {
     pub rack: Option<Arc<str>>,
     pub protocol: SecurityProtocol,
     pub listener: Arc<ListenerSecurity>,
-    /// The Kerberos principal of the node in this process, which is reached without a host name.
+    /// The Kerberos principal of the node in this process. An in-process connection has no host name to derive it from.
     pub local_service: Option<String>,
     /// The settings for the schema registry, some of which are passwords.
     registry: SortedMap<String, Secret>,

@@ -56,7 +56,7 @@ impl Client {
         }
     }
 
-    /// Whether a topic is being recalled, which copies its remote segments back to disk.
+    /// Whether a topic is being recalled, that is, whether its remote segments are being copied back to local disk.
     ///
     /// # Errors
     /// The cluster does not respond, or the user may not read its settings.
@@ -94,7 +94,7 @@ impl Client {
     /// Confirms a quorum recovery, which resumes the deletions, uploads and balancing that it has paused.
     ///
     /// # Errors
-    /// There was no recovery, it waits for a broker, or the user may not alter the cluster.
+    /// There was no recovery, the recovery is still waiting for a broker, or the user may not alter the cluster.
     pub fn confirm_recovery(&mut self) -> Result<(), Error> {
         self.ask_any("the recovery", &ConfirmRecovery {})
     }

@@ -25,7 +25,7 @@ use tokio::runtime::{Builder, Runtime};
 use super::{Address, Client, ClientOptions, Executor, Security};
 use crate::platform::Platform;
 
-/// The port that stands for the node in this process.
+/// A sentinel port that selects the in-process connection to the local node.
 const IN_PROCESS: u16 = 0;
 
 static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {

@@ -1,4 +1,4 @@
-//! The partitions that a request names, and how many of them go into one request.
+//! Sets of partitions, grouped by topic, and how to split them into requests.
 
 use chronik_client::topic_client::NAMED_MAX;
 use chronik_types::{NodeId, SortedMap};
@@ -17,7 +17,7 @@ pub fn by_topic<'a>(partitions: impl IntoIterator<Item = (&'a str, i32)>) -> Wan
     topics.into_iter().map(|(topic, indexes)| (topic.to_owned(), indexes)).collect()
 }
 
-/// Splits `wanted` into parts of as many partitions as one request may name.
+/// Splits `wanted` into chunks that each fit into one request.
 pub fn in_requests(wanted: &Wanted) -> impl Iterator<Item = Wanted> {
     let mut all =
         wanted.iter().flat_map(|(topic, indexes)| indexes.iter().map(|index| (topic.as_str(), *index)));

@@ -35,9 +35,9 @@ pub struct Contents {
     /// The cluster's saved state; `None` if the bucket has only segments, or with `--ignore-saved`.
     pub saved: Option<Saved>,
     pub topics: SortedMap<String, SourceTopic>,
-    /// The topics of any cluster that have segments or are saved as tiered.
+    /// The ids of the topics that have segments in the bucket, or that any cluster's saved state lists as tiered.
     pub live: SortedSet<TopicId>,
-    /// `None` if the cluster had no registry, or it is left out.
+    /// The schema registry; `None` if the cluster had none, or if it is not restored separately from the topics.
     pub registry: Option<SourceRegistry>,
 }
 
@@ -209,8 +209,8 @@ impl Reader {
         }
     }
 
-    /// Returns the segments by partition. Takes manifests from `known` if they were read before. A damaged
-    /// one is an error, unless there are `warnings` to add it to.
+    /// Reads the manifests of the `listed` segments, except those cached in `known`, and groups the segments by
+    /// partition. A damaged manifest is an error if `warnings` is `None`. Otherwise it is skipped with a warning.
     async fn describe(
         &mut self,
         bucket: &Bucket,
@@ -258,7 +258,7 @@ impl SourceTopic {
         }
     }
 
-    /// Fills the partitions from the lineages of this topic and of its ancestors.
+    /// Fills `self.partitions` from the lineages of this topic and of the topics that it was restored from.
     fn join(
         &mut self,
         prefix: &Arc<str>,
@@ -289,7 +289,7 @@ fn schemas_topic(saved: &Saved) -> &str {
     saved.topics.schemas_topic.as_deref().unwrap_or(RegistryConfig::DEFAULT_TOPIC)
 }
 
-/// Returns the selected topics, and the names that they had before an undelete. It is empty if all are selected.
+/// Returns the selected topics' names, including their names before an undelete. Returns nothing if all are selected.
 fn listed_names(selection: &Selection, saved: Option<&Saved>) -> Vec<String> {
     let former = saved.into_iter().flat_map(|saved| {
         let is_selected =
@@ -313,8 +313,8 @@ async fn list(bucket: &Bucket, names: &[String]) -> Result<Listing> {
     Ok(listing)
 }
 
-/// Infers the topics of a bucket without saved state. Of several topics with one name, it takes the one with the latest
-/// upload.
+/// Infers the topics of a bucket without saved state. If several topics have the same name, the one with the latest
+/// upload wins.
 fn guess_topics(listing: &Listing, warnings: &mut Warnings) -> SortedMap<Id, SavedTopic> {
     let mut by_name: SortedMap<&str, Vec<_>> = SortedMap::new();
     for (id, segments) in listing {

@@ -1,5 +1,5 @@
 //! Brings the read-only topics of the new cluster in line with the bucket: their existence, settings, segments and
-//! starts. Every step looks at the cluster first, so it can be repeated.
+//! log start offsets. Every step checks the cluster's state first, so it is safe to repeat.
 
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ pub struct Target<'a> {
     options: &'a Options,
     pub(super) client: Client,
     pub(super) catalog: CatalogReader,
-    /// The settings of a topic that has none of its own, as far as they are known.
+    /// The new cluster's default topic settings; empty if its topic policy rejected the probe for them.
     defaults: Settings,
     /// For each topic that an earlier pass has handled, its id in the bucket and the settings that it was given.
     followed: SortedMap<String, (TopicId, Settings)>,
@@ -58,7 +58,7 @@ impl<'a> Target<'a> {
         })
     }
 
-    /// Creates, adjusts and deletes topics. Returns the read-only ones; notes in `outcomes` what became of the others.
+    /// Creates, adjusts and deletes topics. Returns the read-only topics, and records the others in `outcomes`.
     pub(super) fn prepare(
         &mut self,
         contents: &Contents,
@@ -127,7 +127,8 @@ impl<'a> Target<'a> {
         Ok(self.client.existing_topics(&names)?)
     }
 
-    /// Returns the prefixes and ids of the topics whose segments a topic has; `None` if it has uploaded any itself.
+    /// Returns the bucket prefix and id of each topic that `topic`'s segments were restored from. Returns `None` if
+    /// `topic` has uploaded a segment of its own.
     fn origins(&self, topic: &Topic) -> Option<SortedSet<(Arc<str>, TopicId)>> {
         let segments = topic
             .partitions
@@ -261,7 +262,7 @@ impl<'a> Target<'a> {
         write_catalog(&self.client, steps.removals)
     }
 
-    /// Returns the replication factor for a topic that had `saved`; `None` is the cluster's default.
+    /// Chooses the replication factor for a topic, given its `saved` one. `None` means the cluster's default.
     pub(super) fn replication_factor(&self, saved: Option<i16>, brokers: usize) -> Option<i16> {
         let possible = saved.map(|factor| factor.min(brokers.try_into().unwrap_or(factor)));
         self.options.replication_factor.or(possible)

@@ -16,10 +16,10 @@ use super::fill::Target;
 use crate::records::{SENDING, Sender, read_to_end};
 use crate::{Client, Error, NewTopic, Owner};
 
-/// The next producer id, if the bucket does not have it. No cluster issues enough ids to reach this.
+/// The next producer id to assume if the bucket does not record it. No cluster issues enough ids to reach this.
 const PRODUCER_IDS_END_UNKNOWN: i64 = 1 << 48;
 
-/// Makes the cluster hand out only producer ids that the lost one has not.
+/// Raises the new cluster's next producer id above every id that the lost cluster has issued.
 pub(super) fn skip_producer_ids(client: &mut Client, contents: &Contents) -> Result<()> {
     let saved = contents.saved.as_ref().and_then(|saved| saved.topics.producer_ids_end);
     let wanted = saved.unwrap_or(PRODUCER_IDS_END_UNKNOWN);

@@ -134,7 +134,7 @@ impl Report {
     }
 }
 
-/// Reports each warning once, and again only after a pass without it.
+/// Deduplicates warnings: a warning is suppressed if it already occurred in this pass or in the previous one.
 struct Warnings {
     report: Box<dyn FnMut(&str)>,
     earlier: SortedSet<String>,
@@ -184,10 +184,10 @@ impl<'a> Restore<'a> {
         self.warnings.add(text);
     }
 
-    /// Finds out what the bucket has, without a cluster.
+    /// Reports what could be restored from the bucket, without contacting a cluster.
     ///
     /// # Errors
-    /// The bucket fails, or lacks what was asked for.
+    /// The bucket cannot be read, is empty, or does not contain a selected topic.
     pub fn plan(&mut self) -> Result<Report> {
         let contents = self.read(None, true)?;
         let mut outcomes = SortedMap::new();
@@ -264,7 +264,7 @@ impl<'a> Restore<'a> {
         Ok(Report { contents, outcomes, groups: 0, share_groups: 0 })
     }
 
-    /// Reads the bucket. With `is_first`, fails unless it has what was asked for.
+    /// Reads the bucket. With `is_first`, fails if the bucket is empty or a selected topic is missing from it.
     fn read(&mut self, target: Option<&mut Target<'_>>, is_first: bool) -> Result<Contents> {
         let own = match target.map(|target| target.client.existing_topics(&[METADATA_TOPIC])) {
             None | Some(Err(Error::MissingTopic { .. })) => None,

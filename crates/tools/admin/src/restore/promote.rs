@@ -15,7 +15,7 @@ use crate::text::{counted, format_error, named};
 use crate::tier::READ_ONLY_KEY;
 use crate::{Client, Owner, Topic};
 
-/// Writes the markers that were never uploaded. Aborts a transaction if the manifest does not tell its outcome.
+/// Writes the markers that were never uploaded. Aborts a transaction if the manifest does not record its outcome.
 pub(super) fn end_transactions(
     target: &mut Target<'_>,
     bucket: &Bucket,
@@ -122,7 +122,7 @@ fn offsets<'a>(
     groups
 }
 
-/// Commits a group's offsets, except where it has committed in this cluster.
+/// Commits a group's saved offsets, except in partitions where it already has an offset in this cluster.
 fn commit(client: &mut Client, group: &str, saved: &Offsets, warnings: &mut Warnings) -> Result<()> {
     let mut offsets = saved.clone();
     let own = client.retry(|client| group::committed(client, group))?;
@@ -138,7 +138,7 @@ fn commit(client: &mut Client, group: &str, saved: &Offsets, warnings: &mut Warn
     Ok(group::commit_all(client, group, &offsets)?)
 }
 
-/// Sets a share group's start offsets, except where it has some in this cluster.
+/// Sets a share group's start offsets, except in partitions where it already has one in this cluster.
 fn start_shares(client: &mut Client, group: &str, saved: &Offsets, warnings: &mut Warnings) -> Result<()> {
     let own = share::starts(client, group, None)?;
     let mut due = SortedMap::new();
@@ -156,7 +156,7 @@ fn start_shares(client: &mut Client, group: &str, saved: &Offsets, warnings: &mu
     Ok(())
 }
 
-/// Gives a group those of its saved settings that it has not set in this cluster.
+/// Applies a group's saved settings, except the keys that are already set for it in this cluster.
 pub(super) fn configure(
     client: &mut Client,
     group: &str,

@@ -10,7 +10,7 @@ use super::contents::Contents;
 use crate::group::Offsets;
 use crate::text::{joined, named};
 
-/// Removes from `groups` those whose changelogs are not restored. Returns a warning for each group that has changelogs.
+/// Removes a group from `groups` if its changelogs are not restored. Returns a warning for each group with changelogs.
 pub(super) fn withhold(
     contents: &Contents,
     saved: &Saved,
@@ -44,7 +44,7 @@ pub(super) fn withhold(
     warnings
 }
 
-/// Returns the changelogs of each group. One belongs to the longest group name that it begins with.
+/// Returns the changelog topics of each group. If several group names are prefixes of a topic's name, the longest wins.
 fn changelogs(saved: &Saved) -> SortedMap<&str, Vec<&SavedTopic>> {
     let groups: SortedSet<&str> =
         saved.offsets.values().flat_map(|shard| shard.groups.keys()).map(String::as_str).collect();

@@ -19,13 +19,13 @@ pub use records::{Action, Scheduled};
 use crate::text::counted;
 use crate::{Client, Error, Owner, Topic};
 
-/// The topic setting that makes a schedule.
+/// The topic setting that turns a topic into a schedule.
 pub const TARGET_KEY: &str = chronik_config::Schedule::TARGET;
 
 /// The timeout for looking up schedules when they only add a note to another command's output.
 const REMARK_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Returns the headers that have a schedule deliver a record after a delay or at a time, and that give it an id.
+/// Returns the record headers that set a delivery delay, a delivery time and an id, each only if it is given.
 pub fn delivery_headers(
     delay: Option<Duration>,
     at: Option<chronik_types::Millis>,
@@ -43,7 +43,7 @@ pub struct Schedule {
     /// The leaders' reports, by partition. Partitions are missing if they have no leader, or their leader is still
     /// loading.
     pub reports: SortedMap<i32, Status>,
-    /// The reports of the leaders that are still loading and name a problem. Their counts mean nothing.
+    /// The reports from leaders that are still loading and have hit a problem. Their counts are not valid.
     stalled: Vec<Status>,
 }
 
@@ -58,7 +58,7 @@ impl Schedule {
         Ok(Schedule::among(client, &topics, &brokers))
     }
 
-    /// Returns those of `topics` that are schedules, with the reports of `brokers`.
+    /// Returns the schedules among `topics`, with their state as `brokers` report it.
     pub(crate) fn among(client: &mut Client, topics: &[Topic], brokers: &[NodeId]) -> Vec<Schedule> {
         let (mut reports, answered) = reports(client, brokers, None);
         if answered.is_empty() {
@@ -85,7 +85,7 @@ impl Schedule {
     /// Returns the schedule of this name.
     ///
     /// # Errors
-    /// There is no such topic, or it is no schedule.
+    /// There is no such topic, or it is not a schedule.
     pub fn named(client: &mut Client, name: &str) -> Result<Schedule> {
         let topic = client.existing_topics(&[name])?.remove(0);
         Schedule::of(client, &topic).with_context(|| {
@@ -140,12 +140,12 @@ impl Schedule {
         self.topic.partitions.iter().filter(|one| !self.reports.contains_key(&one.index)).count()
     }
 
-    /// Returns the records that wait for their time in the reported partitions.
+    /// Returns the number of pending records in the reported partitions.
     pub fn pending(&self) -> u64 {
         self.reports.values().map(|one| one.pending).sum()
     }
 
-    /// Returns the records that are rejected in the reported partitions.
+    /// Returns the number of records that the target has rejected, in the reported partitions.
     pub fn rejected(&self) -> u64 {
         self.reports.values().map(|one| one.rejected).sum()
     }

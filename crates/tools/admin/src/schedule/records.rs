@@ -121,8 +121,8 @@ impl Schedule {
                 return Ok(Some(id.clone()));
             }
         }
-        // The earlier record may be older than those that were read, so also look the latest ids up among the pending
-        // records.
+        // The first record with an id may be too old to have been read above, so also look up the latest ids among the
+        // pending records.
         for (_, id, partition) in recent.iter().rev().take(LOOKUPS_MAX / all.len()) {
             if self.with_id(client, None, id)?.iter().any(|one| one.partition != *partition) {
                 return Ok(Some(id.clone()));
@@ -131,8 +131,8 @@ impl Schedule {
         Ok(None)
     }
 
-    /// Returns the pending record at an offset. The leader looks records up by due time, which is `due_ms` or else read
-    /// from the log.
+    /// Returns the pending record at an offset. The leader indexes records by due time, so if `due_ms` is `None`, the
+    /// due time is read from the log first.
     ///
     /// # Errors
     /// No record is pending at that offset, or as for [`Schedule::next`].
@@ -197,7 +197,7 @@ impl Schedule {
         Ok(found)
     }
 
-    /// Cancels `records`, or has them delivered now. One that has been delivered in the meantime is not affected.
+    /// Cancels `records`, or makes them due now. Records that were delivered in the meantime are not affected.
     ///
     /// # Errors
     /// The client may not write to the schedule, or a leader does not answer.

@@ -1,4 +1,4 @@
-//! Decides which records of a schedule's truncated log are written to a schedule again, and in what form.
+//! Decides how to write back the records that were saved when a schedule's log was truncated.
 //!
 //! The leader's state records are skipped, and so are records that were replaced or cancelled. A relative delay is
 //! converted to its absolute due time. A record that was due when the leader last stored its progress counts as
@@ -36,7 +36,7 @@ fn request<'a>(record: &Record<'a>) -> Option<Request<'a>> {
 }
 
 impl Saved {
-    /// Takes the next committed record.
+    /// Applies the next committed record to the state.
     pub fn note(&mut self, record: &Record<'_>) {
         self.first.get_or_insert(record.offset);
         match request(record) {
@@ -75,7 +75,7 @@ impl Saved {
         self.due.iter().filter(|(offset, due)| self.is_delivered(**offset, **due)).count()
     }
 
-    /// Returns how to write a record that was noted.
+    /// Returns how to rewrite a record that was passed to [`Saved::note`].
     pub fn rewrite<'a>(&self, record: &Record<'a>) -> Rewrite<'a> {
         match request(record) {
             Some(Request::Deliver { id, .. }) => match self.due.get(&record.offset) {
@@ -85,7 +85,7 @@ impl Saved {
                 _ => id.map_or(Rewrite::Skip, Rewrite::Cancel),
             },
             Some(Request::CancelId(_)) => Rewrite::Unchanged,
-            // These requests name a record by offset. That is still valid only for a record from before the truncation.
+            // These requests refer to a record by offset, which stays valid only if that record was not truncated.
             Some(Request::Cancel(position) | Request::DeliverNow(position))
                 if Some(Offset(position.offset)) < self.first =>
             {

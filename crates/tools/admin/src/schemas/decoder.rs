@@ -1,6 +1,6 @@
-//! Decodes the keys and values of records with the schemas that they name.
+//! Decodes the keys and values of records with the schemas that they refer to.
 //!
-//! Any bytes may look as if they named a schema. They count as decoded only if the registry has that schema
+//! Arbitrary bytes can look like a schema identifier. They count as decoded only if the registry has that schema
 //! and the payload matches it to the last byte.
 
 use anyhow::Result;
@@ -11,7 +11,7 @@ use chronik_types::SortedMap;
 
 use super::{Registry, framed};
 
-/// The most unknown identifiers that are looked up. Plain binary data can appear to name a new schema in every record.
+/// Lookups stop after this many unknown identifiers, because plain binary data can yield a new one in every record.
 const MISSES_MAX: usize = 100;
 
 pub struct Decoded {
@@ -21,7 +21,7 @@ pub struct Decoded {
     pub doubt: Option<String>,
 }
 
-/// The schemas that records have named so far.
+/// Decodes records, and caches the schemas that they refer to.
 #[derive(Default)]
 pub struct Decoder {
     /// The schemas by topic and identifier, since ids are unique only within a registry context. `None` marks an

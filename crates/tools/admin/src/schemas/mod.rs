@@ -13,7 +13,7 @@ pub use verdict::{Comparison, Verdict};
 use chronik_registry::model::{Reference, VersionNumber};
 use chronik_schema::{Format, Json};
 
-/// Returns a schema's text for reading: JSON with one member a line, Protobuf as it is.
+/// Formats a schema for reading: JSON is pretty-printed, and Protobuf is left unchanged.
 pub fn pretty(format: Format, text: &str) -> String {
     match Json::parse(text) {
         Ok(json) if format != Format::Protobuf => format!("{json:#}\n"),
@@ -44,7 +44,7 @@ pub fn reference(text: &str) -> Result<Reference, String> {
     Ok(Reference { name: name.to_owned(), subject: subject.to_owned(), version })
 }
 
-/// Returns the lines of two texts, each with `-` if only the old one has it, `+` if only the new one, or else a blank.
+/// Returns a line diff of two texts. Each line is marked with `-` (removed), `+` (added) or a space (unchanged).
 pub fn differences<'a>(old: &'a str, new: &'a str) -> Vec<(char, &'a str)> {
     let old: Vec<_> = old.lines().collect();
     let new: Vec<_> = new.lines().collect();

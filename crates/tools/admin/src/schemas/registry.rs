@@ -1,7 +1,7 @@
 //! Finds a registry, and sends it requests.
 //!
-//! `basic.auth.user.info` is sent with every request. The SASL user and password are sent only after the
-//! registry has asked for a login, and not without TLS if the brokers get them with TLS.
+//! `basic.auth.user.info` is sent with every request. The SASL user and password are sent only after the registry has
+//! asked for a login. If the broker connection uses TLS, they are sent only over HTTPS.
 
 use anyhow::{Context, Result, bail, ensure};
 use base64::Engine;
@@ -168,7 +168,7 @@ impl Registry {
         self.call("GET", target, None)
     }
 
-    /// Like [`Registry::get`]; `None` stands for 404.
+    /// Like [`Registry::get`], but returns `None` for status 404.
     ///
     /// # Errors
     /// As [`Registry::get`], except for 404.
@@ -188,7 +188,7 @@ impl Registry {
         Stored::new(self.get(&target)?)
     }
 
-    /// Returns the schema that a record of `topic` names, if the registry has it.
+    /// Returns the schema that a record of `topic` refers to by `identifier`, if the registry has it.
     ///
     /// # Errors
     /// A request to the registry fails, or its answer is malformed.
@@ -224,7 +224,7 @@ impl Registry {
         }
     }
 
-    /// Parses a schema of `subject`, after fetching those that it refers to.
+    /// Parses a schema of `subject`, after fetching the schemas that it refers to.
     ///
     /// # Errors
     /// A reference cannot be fetched, or the schema is invalid.

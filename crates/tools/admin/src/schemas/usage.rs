@@ -1,4 +1,4 @@
-//! Reads a topic's records to learn which schemas they name.
+//! Reads a topic's records to learn which schemas they use.
 
 use anyhow::Result;
 use chronik_records::batch::Record;
@@ -10,7 +10,7 @@ use crate::{Client, Isolation};
 
 const FETCH_BYTES_MAX: i32 = 4 << 20;
 
-/// Returns the key or the value of a record, if it seems to name a schema.
+/// Returns the key or the value of a record, if it seems to carry a schema identifier.
 pub fn framed<'a>(record: &Record<'a>, part: Part) -> Option<Framed<'a>> {
     Framed::of(part, record.key, record.value, record.headers.iter().map(|header| (header.key, header.value)))
 }

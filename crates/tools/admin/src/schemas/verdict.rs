@@ -76,7 +76,7 @@ impl Comparison {
     }
 }
 
-/// Returns the lines of one of the registry's messages; none for those that only repeat the request.
+/// Formats one of the registry's messages as lines. A message that only repeats the request yields no lines.
 fn lines(message: &str) -> Vec<String> {
     let description = if message.starts_with(REASON) { message.split_once("description:") } else { None };
     let Some((_, text)) = description else {

@@ -24,13 +24,13 @@ pub use sample::{add_columns, sample};
 use crate::text::{counted, time};
 use crate::{Changes, Client, Error, Owner, Source, Topic};
 
-/// The topic setting that makes a table.
+/// The topic setting that enables a table.
 pub const MODE_KEY: &str = TableMode::KEY;
 
 /// The timeout for looking up tables when they only add a note or a preview to other output.
 const REMARK_TIMEOUT: Duration = Duration::from_secs(2);
-/// How often an erasure repeats its search of a table that has caught up with its topic, and how long it pauses between
-/// searches while the table is behind.
+/// How many times an erasure repeats its search once the table has caught up with its topic. While the table is behind,
+/// it pauses for `LAG_PAUSE` between searches.
 const SEARCHES_MAX: usize = 3;
 const LAG_PAUSE: Duration = Duration::from_secs(1);
 
@@ -53,8 +53,8 @@ impl Table {
         Ok(Table::among(client, &topics, &brokers))
     }
 
-    /// Returns the tables that `brokers` report. Unless all committers are among those that answer, the settings of
-    /// `topics` are read too.
+    /// Returns the tables that `brokers` report. If a committer does not answer, also reads the settings of `topics` to
+    /// find the tables that nobody reported.
     pub(crate) fn among(client: &mut Client, topics: &[Topic], brokers: &[NodeId]) -> Vec<Table> {
         let Reports { mut tables, answered, refusal } = reports(client, brokers, None);
         let is_heard = topics.iter().find(|topic| topic.name == TABLES_TOPIC).is_some_and(|catalog| {
@@ -68,7 +68,7 @@ impl Table {
         tables
     }
 
-    /// Returns the table of the topic of this name, or else the table of this name.
+    /// Looks up a table by its own name or by its topic's name. A table whose topic still exists is preferred.
     ///
     /// # Errors
     /// There is none, the service is paused, or the brokers cannot be listed.
@@ -110,12 +110,12 @@ impl Table {
         matches!(self.status.state, TableState::Active | TableState::Off)
     }
 
-    /// Returns what its committer reports, if one does.
+    /// Returns the table's status, if a committer has reported it.
     pub fn reported(&self) -> Option<&Status> {
         self.committer.map(|_| &self.status)
     }
 
-    /// Returns its state in words.
+    /// Returns the table's state as text.
     pub fn state(&self) -> &'static str {
         match self.status.state {
             _ if self.committer.is_none() => "no committer",
@@ -127,7 +127,7 @@ impl Table {
         }
     }
 
-    /// Describes it in a few words: `append, 3 rows, lag 0`.
+    /// Describes the table in a few words: `append, 3 rows, lag 0`.
     pub fn summary(&self) -> String {
         let Status { mode, lag, totals, .. } = &self.status;
         let rows = counted(totals.rows as usize, "row");
@@ -169,7 +169,7 @@ impl Table {
         self.finish(client, |topic, id, ticket| CompareTable { topic, id, ticket })
     }
 
-    /// Removes rows from an append table. [`Table::erasure`] tells when their files are gone.
+    /// Removes rows from an append table. [`Table::erasure`] reports when their files are gone.
     ///
     /// # Errors
     /// The client may not read or delete the topic, the table cannot be searched, or the store fails.
@@ -223,7 +223,7 @@ impl Table {
         Ok((Erased { rows, ..last }, obstacle))
     }
 
-    /// Returns this table, those that it has replaced, and those that deleted topics of that name have left behind.
+    /// Returns this table, the tables that it has replaced, and the tables left by deleted topics with the same name.
     ///
     /// # Errors
     /// The brokers cannot be listed.
@@ -356,7 +356,7 @@ struct Reports {
     tables: Vec<Table>,
     /// The brokers that have answered.
     answered: SortedSet<NodeId>,
-    /// The answer of a broker whose tables are paused.
+    /// The error from a broker whose table service is paused.
     refusal: Option<Error>,
 }
 
@@ -385,7 +385,7 @@ fn reports(client: &mut Client, brokers: &[NodeId], topic: Option<&str>) -> Repo
     Reports { tables: tables.into_values().collect(), answered, refusal }
 }
 
-/// Adds a table without a committer for each of `topics` that should have one in `tables`.
+/// Adds an entry without a committer for each of `topics` that has a table configured but is missing from `tables`.
 fn add_unreported<'a>(
     client: &mut Client,
     tables: &mut Vec<Table>,

@@ -21,7 +21,7 @@ const NUMBERS: [&str; 3] = ["long", "decimal(38, 0)", "double"];
 
 type Fields = Vec<(String, ColumnType)>;
 
-/// Returns the columns for the objects of JSON among the last `count` records of each partition.
+/// Infers columns from the JSON objects among the last `count` records of each partition.
 ///
 /// # Errors
 /// The topic cannot be read.

@@ -82,7 +82,7 @@ pub fn with_unit(key: &str, value: &str) -> Option<String> {
 /// `MiB`, `GiB`, `TiB`), in any letter case.
 ///
 /// # Errors
-/// The text is no size, or the size is zero.
+/// The text is not a size, or the size is zero.
 pub fn byte_count(text: &str) -> Result<u64, String> {
     let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
     let unit = unit.to_ascii_lowercase();

@@ -50,7 +50,7 @@ pub fn key(text: &str) -> Result<String, String> {
 /// Parses `KEY=NUMBER`. A byte rate may have a unit.
 ///
 /// # Errors
-/// There is no such key, or the value is no number.
+/// There is no such key, or the value is not a number.
 pub fn limit(text: &str) -> Result<(String, f64), String> {
     let (name, value) = text.split_once('=').ok_or("write LIMIT=NUMBER, such as producer_byte_rate=1MB")?;
     let name = key(name)?;

@@ -52,7 +52,7 @@ pub fn moment(text: &str) -> Result<Millis, String> {
 /// means seconds.
 ///
 /// # Errors
-/// The text is no duration, is negative, or counts months or years, which vary in length.
+/// The text is not a duration, is negative, or counts months or years, which vary in length.
 pub fn duration(text: &str) -> Result<Duration, String> {
     let parsed = if is_number(text) {
         text.parse::<u32>().ok().map(|seconds| Duration::from_secs(seconds.into()))
@@ -67,7 +67,7 @@ pub fn duration(text: &str) -> Result<Duration, String> {
 /// Parses a [`duration`] for which a command may wait.
 ///
 /// # Errors
-/// It is no duration, zero, or longer than a day.
+/// The text is not a duration, or the duration is zero or longer than a day.
 pub fn timeout(text: &str) -> Result<Duration, String> {
     let timeout = duration(text)?;
     let is_in_range = !timeout.is_zero() && timeout.as_secs() <= 86_400;

@@ -35,7 +35,7 @@ pub fn topics(all: &[TopicProgress]) -> View<'_, TopicProgress> {
         .field("failed", "Failed", Cell::Count, |one| one.failed().count())
 }
 
-/// Lists the partitions that the mirror fills. One that no leader reports has an error, and -1 as its end.
+/// Lists the partitions of the read-only topics. A partition that no leader reports gets an error and end offset -1.
 pub fn partition_rows(progress: &Progress) -> Vec<PartitionStatus> {
     let mut rows = Vec::new();
     for topic in progress.topics.iter().filter(|topic| topic.state.is_read_only()) {

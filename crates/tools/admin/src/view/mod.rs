@@ -34,7 +34,7 @@ pub enum Cell {
     Nodes,
     /// A node id; null means that there is none.
     Broker,
-    /// A number that names something.
+    /// A number that identifies something, such as a partition index.
     Id,
     /// An amount or an offset.
     Count,
@@ -50,7 +50,7 @@ impl Cell {
         !matches!(self, Cell::Text | Cell::Code | Cell::Topic | Cell::Group | Cell::Nodes)
     }
 
-    /// Formats a value. What is unknown, and an empty list, become `-`.
+    /// Formats a value. An empty list becomes `-`, and so does null, except that a missing broker is `none`.
     pub fn text(self, value: &Value) -> String {
         match value {
             Value::Null if self == Cell::Broker => "none".to_owned(),
@@ -74,7 +74,7 @@ impl Cell {
 /// Returns a field's value in the row with this index.
 pub type Values<'a> = Box<dyn Fn(usize) -> Value + 'a>;
 
-/// Turns a function of a row into one of its index.
+/// Wraps `of`, which takes a row, in a function that takes the row's index.
 pub fn values<'a, T, V: Serialize>(rows: &'a [T], of: impl Fn(&'a T) -> V + 'a) -> Values<'a> {
     Box::new(move |at| serde_json::to_value(of(&rows[at])).unwrap_or_default())
 }

@@ -40,7 +40,7 @@ pub fn partitions<'a>(
 }
 
 impl Topic {
-    /// Returns the fewest replicas of any partition, since one that is being moved has more for a while.
+    /// Returns the lowest replica count of any partition, because a reassignment temporarily adds replicas.
     pub fn replication_factor(&self) -> usize {
         self.partitions.iter().map(crate::Partition::replication_factor).min().unwrap_or(0)
     }

@@ -64,7 +64,7 @@ pub fn add(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     printer.document(&json!({ "added": added }))
 }
 
-/// Returns a note if the ACL names a user or a topic that the cluster does not know, which is often a typing mistake.
+/// Returns a note for each user or topic in the ACL that the cluster does not know, since that is often a typo.
 fn unknown_names(client: &mut Client, arguments: &Arguments) -> Vec<String> {
     let mut notes = Vec::new();
     // Only SCRAM users can be listed. If there are none, the cluster authenticates users in another way, so skip the

@@ -1,6 +1,6 @@
 //! Plans the changes of `chronik apply` to users, their groups, quotas and ACLs.
 //!
-//! `--prune` never deletes super users, because brokers log in as those. It also keeps the user who runs the command,
+//! `--prune` never deletes super users, because brokers log in as them. It also keeps the user who runs the command,
 //! that user's ACLs, and the ACLs of that user's declared groups.
 
 use anyhow::{Context, Result, ensure};

@@ -110,7 +110,7 @@ impl Change {
             }
             Change::CreateQueue { name, topics, settings } => {
                 configure_group(client, name, settings)?;
-                // Kafka's brokers may not know yet of a topic that has just been created. This waits for them.
+                // Wait until the topics have leaders: Kafka's brokers may not know a new topic yet.
                 topics.iter().try_for_each(|topic| client.topic(topic, true).map(drop))?;
                 queue::create(client, name, topics, settings)?;
             }

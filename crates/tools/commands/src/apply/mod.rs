@@ -1,7 +1,7 @@
-//! `chronik apply`: makes the cluster have the mirrors, topics, schemas, queues, users, quotas and ACLs of a file.
+//! `chronik apply`: reconciles the cluster with a file of mirrors, topics, schemas, queues, users, quotas and ACLs.
 //!
-//! What the file does not name stays as it is, unless `--prune` names its kind. The whole plan is made before the first
-//! change, so most mistakes in the file change nothing. Deletions come last.
+//! Resources that the file does not declare are kept, unless `--prune` lists their kind. The whole plan is made before
+//! the first change, so most mistakes in the file are caught before anything is changed. Deletions come last.
 
 mod access;
 mod change;
@@ -95,7 +95,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     }
 }
 
-/// Whether the error is one of a cluster that does not answer yet, or has too few brokers.
+/// Whether the error suggests that the cluster is still starting: it does not answer yet, or has too few brokers.
 fn is_starting(error: &anyhow::Error) -> bool {
     match error.downcast_ref() {
         Some(Error::Refused { code, .. }) => {

@@ -10,7 +10,7 @@ use super::change::Change;
 use super::file::Declared;
 use crate::options::connect::Connect;
 
-/// What can be pruned. Each but the last is a list of the file.
+/// What can be pruned. Every kind except `Settings` corresponds to a list in the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Kind {
     Topics,
@@ -111,7 +111,7 @@ impl Planner<'_> {
                 }
             }
         }
-        // Do not prune throttled replica lists: the commands that move replicas set and remove those.
+        // Do not prune throttled replica lists, which are managed by the commands that move replicas.
         let is_pruned = |key: &&String| {
             self.pruning.covers(Kind::Settings, name)
                 && filled.is_none()

@@ -82,8 +82,8 @@ fn is_filled(planner: &mut Planner<'_>, topic: &Topic) -> Result<bool> {
     Ok(found.iter().any(|one| one.of.state.is_read_only()))
 }
 
-/// Adds the deletions of undeclared topics. It keeps the registry's topic, the topics of declared queues, schedules and
-/// mirrors, the topics that any mirror fills, and names that begin with `_`, as internal ones do.
+/// Plans the deletion of undeclared topics. It spares the registry's topic, the topics of declared queues, schedules
+/// and mirrors, the read-only copies of any mirror, and topics that look internal because their name begins with `_`.
 fn prune(planner: &mut Planner<'_>, existing: &[Topic]) -> Result<()> {
     let mut kept: SortedSet<String> =
         planner.declared.topics.iter().map(|topic| topic.name.clone()).collect();

@@ -33,7 +33,7 @@ pub struct Arguments {
 /// Runs `chronik cluster can-stop`.
 ///
 /// # Errors
-/// The node must not be stopped, or the cluster cannot tell.
+/// The node must not be stopped, or the cluster's state cannot be read.
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let node = NodeId(arguments.node);
     let deadline = platform::elapsed() + arguments.wait.unwrap_or_default();

@@ -63,8 +63,8 @@ pub fn lift(client: &mut Client, node: i32, dir: Option<&str>, printer: &mut Pri
     printer.line(format!("{subject}node {node} takes new replicas again"))
 }
 
-/// Cordons all of a broker's directories. With `only`, it adds just the directory with that index to the cordoned ones.
-/// Warns and returns false if the cluster refuses, as one below `metadata.version` 4.3 does.
+/// Cordons all of a broker's directories or, with `only`, adds just the directory at that index to the cordoned ones.
+/// Warns and returns false if the cluster refuses, for example because its `metadata.version` is below 4.3.
 pub fn cordon(client: &mut Client, node: i32, only: Option<(&[LogDir], usize)>) -> bool {
     let value = only.map_or(ALL.to_owned(), |(dirs, added)| {
         paths(dirs, |at, dir| dir.is_cordoned || at == added).join(",")

@@ -78,7 +78,7 @@ impl Plan {
         Ok(())
     }
 
-    /// Removes the finished moves from `running`. Returns those that ended without reaching their destination.
+    /// Removes the moves that have ended from `running`. Returns the partitions that did not reach their destination.
     fn poll(&mut self, client: &mut Client) -> Result<Vec<PartitionName>> {
         let mut wanted = Wanted::new();
         for PartitionName { topic, index } in self.running.keys() {
@@ -119,7 +119,7 @@ fn name(replica: &Replica) -> PartitionName {
     PartitionName { topic: replica.topic.clone(), index: replica.partition }
 }
 
-/// Cordons a log directory, and moves its replicas to the broker's others.
+/// Cordons a log directory, and moves its replicas to the broker's other directories.
 pub fn drain(node: i32, path: &str, execution: &Execution, printer: &mut Printer) -> Result<()> {
     let client = &mut execution.connect.client();
     if !client.retry(live_brokers)?.contains(&node) {
@@ -135,7 +135,7 @@ pub fn drain(node: i32, path: &str, execution: &Execution, printer: &mut Printer
     if again.left() > 0 {
         bail!("{path} has got {} meanwhile: run this again", counted(again.left(), "replica"));
     }
-    // Fail if the broker has replicas that it cannot serve. DescribeLogDirs does not list those, so they may still be
+    // Fail if the broker has replicas that it cannot serve. DescribeLogDirs does not list them, so they may still be
     // in this directory.
     if let Some((reason, names)) = client.storage(Some(NodeId(node)))?.unserved.iter().next() {
         bail!(

@@ -86,7 +86,7 @@ fn wanted(arguments: &Arguments, features: &[Feature]) -> Result<Vec<(String, i1
         bail!("there is no feature {unknown}; there are {}", known.join(", "));
     }
     if arguments.upgrade.as_ref().is_some_and(Vec::is_empty) {
-        // Raising kraft.version changes how the quorum is operated, so it must be asked for by name.
+        // Raising `kraft.version` changes how the quorum is operated, so it must be requested explicitly.
         let lower =
             features.iter().filter(|feature| feature.level < feature.max && feature.name != KRAFT_VERSION);
         return Ok(lower.map(|feature| (feature.name.clone(), feature.max)).collect());

@@ -1,4 +1,4 @@
-//! `chronik cluster recover-quorum`: forms a quorum again from one node's copy of the metadata, while all are stopped.
+//! `chronik cluster recover-quorum`: rebuilds the quorum from one node's metadata, while all nodes are stopped.
 
 use std::io::{Read, stdin};
 use std::path::{Path, PathBuf};

@@ -40,8 +40,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     if arguments.confirm {
         let open = client.recovery()?.filter(|recovery| !recovery.is_confirmed && !arguments.yes);
         if let Some(recovery) = open {
-            // Fail early. The controller would refuse the confirmation too, but only after the user had been asked
-            // about partitions that have no leader yet.
+            // The controller refuses the confirmation while brokers are missing, so fail before prompting the user.
             let missing = joined(&recovery.missing_brokers, ",");
             ensure!(
                 missing.is_empty(),
@@ -106,7 +105,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     })
 }
 
-/// Describes what the confirmation would delete, unless that is certain to be nothing.
+/// Describes what the confirmation would delete. Returns `None` if it would certainly delete nothing.
 fn pending(client: &mut Client, recovery: &Recovery) -> Result<Option<String>> {
     let mut lines = deletions::pending(client)?;
     if recovery.waiting_partitions > 0 {

@@ -1,8 +1,8 @@
 //! `chronik cluster resize`: drains, removes and unregisters every node that is not in a given list, and then
 //! rebalances.
 //!
-//! No timeout can tell a node that has left for good from one that is being repaired, so the caller lists the nodes to
-//! keep. Each step starts from the state that it finds, so the command can be run again.
+//! The caller lists the nodes to keep, because no timeout can distinguish a node that is gone permanently from one that
+//! is being repaired. Each step starts from the state that it finds, so the command can be run again.
 
 use std::time::Duration;
 
@@ -35,7 +35,7 @@ pub struct Arguments {
 /// Runs `chronik cluster resize`.
 ///
 /// # Errors
-/// A listed broker does not run, the listed ones are too few for a partition, or a step fails.
+/// A listed broker is not running, there are too few of them for a partition's replicas, or a step fails.
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let Arguments { keep, keep_voters, wait, execution } = arguments;
     printer.stream_documents();
@@ -95,8 +95,8 @@ fn remove_voters(client: &mut Client, keep: &[i32], execution: &Execution) -> Re
     Ok(())
 }
 
-/// Waits for up to `limit` until all of `ids` are live or, without `is_live`, until none is. Returns the brokers that
-/// have not reached that state.
+/// Waits for up to `limit` until all of `ids` are live, or until all are down if `is_live` is false. Returns the
+/// brokers that have not reached that state.
 fn wait_for(client: &mut Client, ids: &[i32], is_live: bool, limit: Option<Duration>) -> Result<Vec<i32>> {
     let deadline = platform::elapsed() + limit.unwrap_or_default();
     loop {

@@ -29,8 +29,8 @@ pub struct Arguments {
 /// Runs `chronik cluster unregister`.
 ///
 /// # Errors
-/// There is no such broker, it is alive, or, without `--force`, partitions still have replicas on it. A
-/// controller is unknown or still a voter.
+/// The broker does not exist, is still running, or still has replicas and `--force` is not given. With `--controller`,
+/// the controller is unknown or still a voter.
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let id = NodeId(arguments.node);
     let mut client = arguments.connect.client();

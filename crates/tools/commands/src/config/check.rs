@@ -1,6 +1,6 @@
 //! `chronik config check`: reports what a node would do with each line of a config file.
 //!
-//! The messages are the same as those of `chronik start`. The file may be checked on another machine than the node's,
+//! The messages are the same as those of `chronik start`. The check may run on a different machine from the node,
 //! so missing keys and certificates are only warnings. Anything else that would prevent a start is an error.
 
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! `chronik config explain` and `reference`: show everything that the config table has on a key, or on all keys.
+//! `chronik config explain` and `reference`: print the documentation of one config key, or of all keys.
 
 use anyhow::{Result, bail};
 use chronik_admin::view::{Cell, View};

@@ -304,7 +304,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// Returns the partitions that have not been read to their end.
+    /// Returns the partitions that are still to be fetched: all when following, otherwise those before their end.
     fn wanted(&self, source: &Source) -> Vec<Position> {
         let is_open = |position: &&Position| self.arguments.follows() || position.next < position.end;
         source.positions.iter().filter(is_open).copied().collect()

@@ -104,8 +104,8 @@ fn consume(
             }
         }
     }
-    // Release the records explicitly. Closing the session would release them too, but without the pause that follows a
-    // failed attempt.
+    // Release the records explicitly, so that the group's retry pause applies to them. Closing the session would
+    // release them without that pause.
     for acquired in &held {
         if let Err(error) = consumer.acknowledge(acquired, Acknowledge::Release) {
             note!("warning: {}", printable(&error.to_string()));

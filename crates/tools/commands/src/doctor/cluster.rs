@@ -11,7 +11,7 @@ use chronik_metadata::cluster::REMOTE_LOG_METADATA_TOPIC;
 
 use crate::options::connect::Connect;
 
-/// A larger clock skew distorts timestamps and retention.
+/// A clock skew above this gets a warning, because it distorts timestamps and retention.
 const SKEW_MS: i64 = 5_000;
 /// Less free space than this percentage of a disk is a warning.
 pub const FREE_PERCENT: u64 = 10;

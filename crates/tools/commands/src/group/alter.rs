@@ -1,4 +1,4 @@
-//! `chronik group alter`: changes the configs of a group, and creates the queue that they are for.
+//! `chronik group alter`: changes the configs of a group. Setting a queue config also creates the share group.
 
 use anyhow::{Result, bail};
 use chronik_admin::text::{format_error, setting};
@@ -45,8 +45,8 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     let mut is_created = false;
     if !topics.is_empty() || set.iter().any(|(key, _)| queue::is_queue_key(key)) {
         match create_queue(&mut client, group, topics, &changes) {
-            // Without `--topic`, this is only a note. Creating the group needs more rights than changing its settings,
-            // and an available coordinator.
+            // Without `--topic`, do not fail the command. Unlike changing its settings, creating the group needs
+            // further permissions and an available coordinator.
             Err(error) if topics.is_empty() => {
                 note!(
                     "note: the settings are stored, but no queue was created: {}",
@@ -63,8 +63,8 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     printer.document(&json!({ "group": group, "settings": settings::keys(&changes), "created": is_created, "topics": topics }))
 }
 
-/// Creates the share group if necessary, and starts it in those of `topics` that are new to it. Returns whether it was
-/// created.
+/// Creates the share group if necessary, and sets its start offsets in any of `topics` where it has none. Returns
+/// whether the group was created.
 fn create_queue(client: &mut Client, group: &str, topics: &[String], changes: &Changes) -> Result<bool> {
     let missing = queue::missing(client, group, topics)?;
     if missing.is_new || !missing.topics.is_empty() {

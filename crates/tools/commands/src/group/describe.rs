@@ -1,5 +1,5 @@
-//! `chronik group describe`: the state, settings, members, offsets and lag of groups. A share group has its queue in
-//! place of offsets, and a streams group also its statuses, tasks and topology.
+//! `chronik group describe`: the state, settings, members, offsets and lag of groups. For a share group, the queue is
+//! shown instead of offsets. For a streams group, the statuses, tasks and topology are shown too.
 
 use anyhow::Result;
 use chronik_admin::group::streams::{self, Subtopology};

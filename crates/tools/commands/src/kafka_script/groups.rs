@@ -55,7 +55,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     }
 }
 
-/// Prints a refusal of the cluster on stdout and succeeds, as Kafka's script does.
+/// Prints an error from the cluster on stdout without failing the command, as Kafka's script does.
 fn report(error: &anyhow::Error, printer: &mut Printer) -> Result<()> {
     printer.line(format!("\nError: {error:#}"))
 }

@@ -131,7 +131,7 @@ fn parse<T: Parser>(words: &[String]) -> Result<T> {
     })
 }
 
-/// Parses an address, which may begin with a listener's name and lack its host.
+/// Parses an address. A `LISTENER://` prefix is ignored, and a missing host means `localhost`.
 fn address(text: &str) -> Result<Address, String> {
     let text = text.split_once("://").map_or(text, |(_, rest)| rest).trim();
     let host = if text.starts_with(':') { "localhost" } else { "" };
@@ -143,13 +143,13 @@ fn pair(text: &str) -> Result<(String, String)> {
     Ok((key.to_owned(), value.to_owned()))
 }
 
-/// Returns the topics that match a regular expression or a list of names, or all, sorted by name.
+/// Returns the topics that match `pattern`, a regular expression or a comma-separated list. `None` matches all topics.
 fn matching_topics(client: &mut Client, pattern: Option<&str>, exclude_internal: bool) -> Result<Vec<Topic>> {
     let pattern = pattern.unwrap_or(".*").replace(',', "|").replace(' ', "");
     let pattern = Regex::new(&format!("^(?:{})$", pattern.trim_matches(['"', '\''])))?;
     let mut topics = client.retry(|client| client.metadata(None, false))?.topics;
     // Hide Chronik's change feed (`META_TOPIC`). Kafka has no such topic, and a script that waits for a non-empty topic
-    // list would go on too early.
+    // list would continue too early.
     topics.retain(|topic| pattern.is_match(&topic.name) && topic.name != META_TOPIC);
     topics.retain(|topic| !(exclude_internal && topic.is_internal));
     Ok(topics)

@@ -21,8 +21,8 @@ fn i64_at(entry: &[u8], at: usize) -> i64 {
     entry[at..].first_chunk().map_or(0, |bytes| i64::from_be_bytes(*bytes))
 }
 
-/// Dumps an index whose entries have `size` bytes, without the trailing zeros. `follows` tells whether an entry may
-/// come after another.
+/// Dumps an index whose entries have `size` bytes, without the trailing zeros. `follows(entry, previous)` checks that
+/// two consecutive entries are in order.
 fn dump(
     report: &mut Report<'_>,
     bytes: &[u8],

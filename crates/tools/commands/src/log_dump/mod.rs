@@ -41,7 +41,8 @@ pub struct Arguments {
 }
 
 /// # Errors
-/// A path has no log files, or the output cannot be written. A damaged file fails the command only at its end.
+/// A path has no log files, or the output cannot be written. A damaged file is an error too, but only after the
+/// remaining files have been dumped.
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let mut dumped = 0;
     let mut damaged = 0;

@@ -1,4 +1,4 @@
-//! The arguments that name a mirror and some of its topics.
+//! The arguments that select a mirror and, optionally, a subset of its topics.
 
 use anyhow::Result;
 use chronik_admin::Client;

@@ -43,11 +43,11 @@ impl Disk {
     }
 }
 
-/// Plans to move every replica out of directory `from`, the largest first. Each goes to the directory that is least
-/// full with it.
+/// Plans to move every replica out of directory `from`, the largest first. Each replica goes to the directory that
+/// would be least full after receiving it.
 ///
 /// # Errors
-/// The first replica for which no open directory has room.
+/// No open directory has room for a replica. The error holds that replica's size and name.
 pub fn empty(disks: &[Disk], from: usize) -> Result<Vec<DiskMove>, (u64, PartitionName)> {
     let mut disks = disks.to_vec();
     let mut counts: Vec<usize> = disks.iter().map(|disk| disk.replicas.len()).collect();

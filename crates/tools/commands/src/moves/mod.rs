@@ -64,8 +64,8 @@ pub fn names(cluster: &Cluster, wanted: impl Fn(&str, &Partition) -> bool) -> So
     all.filter(|(topic, one)| wanted(topic, one)).map(|(topic, one)| name_of(topic, one.index)).collect()
 }
 
-/// Returns the blocked partitions that make the whole plan fail. Partitions without a leader do not: they are only
-/// skipped.
+/// Returns the blocked partitions that make the whole plan fail. This excludes partitions without a leader, which are
+/// only skipped.
 pub fn refused(planned: &planner::Plan) -> Vec<&Blocked> {
     planned.blocked.iter().filter(|one| one.obstacle != planner::Obstacle::NoLeader).collect()
 }
@@ -97,7 +97,7 @@ impl Plan {
     ///
     /// # Errors
     /// `--throttle` is given while other partitions are being moved. Removing the throttle at the end would also
-    /// unthrottle those.
+    /// unthrottle them.
     pub fn limited_to(
         mut self,
         only: SortedSet<PartitionName>,

@@ -20,7 +20,7 @@ use super::Move;
 const RATES: [&str; 2] = ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
 const REPLICAS: [&str; 2] =
     ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
-/// The entry that marks a list of throttled followers as ours. It comes first, and names a partition that no topic has.
+/// A sentinel that marks a list of throttled followers as ours. It comes first, and uses an impossible partition index.
 const MARK: &str = "2147483647:0";
 
 /// Throttles `moves` and the reassignments in progress to `rate` bytes per second per broker. Returns whether there is
@@ -72,8 +72,8 @@ pub fn limit(client: &mut Client, cluster: &Cluster, moves: &[Move], rate: u64) 
     Ok(true)
 }
 
-/// Returns the live brokers. Only those are throttled, because a broker that is down cannot be asked whether it has a
-/// rate already.
+/// Returns the live brokers. A broker that is down is not throttled, because it cannot be asked whether it already has
+/// a rate.
 fn running_brokers(client: &mut Client) -> Result<Vec<Owner>, Error> {
     Ok(client.retry(live_brokers)?.into_iter().map(|id| Owner::Broker(NodeId(id))).collect())
 }

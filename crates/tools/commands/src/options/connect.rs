@@ -101,8 +101,8 @@ impl Identity {
         self.profile.clone().or_else(|| self.command_config.clone())
     }
 
-    /// Returns the first bootstrap server from the profile, the environment or the default, for a command line that
-    /// names none.
+    /// Returns the server to use if the command line gives none: the first one of the profile, of the environment, or
+    /// the default.
     pub fn first_server(&self) -> Option<Address> {
         let of_profile = self.profile.as_ref().and_then(|profile| profile.bootstrap.first());
         of_profile.cloned().or_else(|| Connect::without_options()?.options().bootstrap.first().cloned())

@@ -1,4 +1,4 @@
-//! Changes to the settings of a topic, a group or brokers, as `--set` and `--unset` name them.
+//! Converts `--set` and `--unset` into config changes for a topic, a group or brokers, and prints the changes.
 
 use anyhow::Result;
 use chronik_admin::{Changes, Owner};
@@ -14,7 +14,7 @@ pub fn keys(changes: &Changes) -> Vec<&String> {
     changes.iter().map(|(key, _)| key).collect()
 }
 
-/// Prints a line for each change. `removed` says what became of a key that was unset.
+/// Prints a line for each change. `removed` is the text that follows a key that was unset.
 pub fn print(printer: &mut Printer, owner: &Owner, changes: &Changes, removed: &str) -> Result<()> {
     changes.iter().try_for_each(|(key, value)| match value {
         Some(value) => printer.line(format!("{}: {key}={value}", owner.shown())),

@@ -42,7 +42,7 @@ impl Printer {
         }
     }
 
-    /// Creates an unbuffered printer that writes to `out`, which is not taken for a terminal.
+    /// Creates an unbuffered printer that writes to `out`, and never treats it as a terminal.
     pub fn to(output: Output, out: Box<dyn Write>) -> Self {
         Self { output, is_terminal: false, is_streaming: false, out: BufWriter::with_capacity(0, out) }
     }
@@ -78,7 +78,7 @@ impl Printer {
         self.out.write_all(bytes).context(WRITE)
     }
 
-    /// Makes each later document an item of a stream, for a command that runs others as its steps.
+    /// Makes [`Printer::document`] print one line of JSON per call, for a command that runs other commands as steps.
     pub fn stream_documents(&mut self) {
         self.is_streaming = true;
     }

@@ -10,7 +10,7 @@ use super::print::{Output, Printer};
 pub struct Written(Rc<RefCell<Vec<u8>>>);
 
 impl Written {
-    /// Returns a printer, and what it writes.
+    /// Returns a printer, and a handle to the buffer that it writes to.
     pub fn by_printer(output: Output) -> (Printer, Written) {
         let written = Written::default();
         (Printer::to(output, Box::new(written.clone())), written)

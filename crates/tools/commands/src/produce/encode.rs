@@ -17,7 +17,7 @@ pub struct Encoder {
     schema: Schema,
     /// The position of a Protobuf message in its file.
     message: Vec<u32>,
-    /// The bytes that name the schema in a record: its identifier and, for Protobuf, the message's indexes.
+    /// The bytes that identify the schema in a record: its identifier and, for Protobuf, the message's indexes.
     frame: Vec<u8>,
     is_in_header: bool,
 }

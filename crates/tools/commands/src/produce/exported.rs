@@ -1,8 +1,8 @@
 //! Checks that records exported with `consume -o json` decode to the same data in the cluster to which they are
 //! written.
 //!
-//! A record names its schema by an id, and another registry may have given that id to another schema. `consume -o json`
-//! prints what a record decoded to, so it is decoded again with this cluster's registry, and the two are compared.
+//! A record refers to its schema by id, and the same id may mean a different schema in this cluster's registry. The
+//! export includes each record's decoded form, so this module decodes the record again and compares the two results.
 
 use anyhow::{Result, bail};
 use chronik_admin::schemas::{Decoder, Registry};
@@ -60,7 +60,7 @@ impl<'a> Check<'a> {
         };
         let named = format!("the {} names the schema {}", part.name(), framed.identifier);
         let Some(schema) = schema else { bail!("{named}, which this cluster does not have. {ADVICE}") };
-        // Print and parse the result, as has happened to `before`, so that both are in the same form.
+        // Round-trip the result through JSON text, like `before`, so that both are in the same form.
         let after = framed
             .read_with(schema, Schema::decode)
             .ok()

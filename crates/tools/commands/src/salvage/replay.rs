@@ -1,7 +1,7 @@
 //! Produces truncated records to a topic, keeping their keys, values, headers, timestamps and order within each
-//! partition. A schedule gets only what was pending ([`Saved`]).
+//! partition. If the topic is a schedule, only the records that were still pending are written ([`Saved`]).
 //!
-//! A failed run may have written some of the records, and says so. Using a separate topic makes those easy to find.
+//! A failed run may have written some of the records, and says so. Replaying to a separate topic makes cleanup easy.
 
 use anyhow::{Context, Result, bail};
 use chronik_admin::records::{Sender, SenderOptions};

@@ -2,8 +2,8 @@
 //! records.
 //!
 //! The registry compares the schema only with the versions that the subject's compatibility level covers. A topic may
-//! also hold records with older schemas, or with those of other subjects. For a JSON Schema, the records are validated
-//! one by one. For the other formats, the schema is compared with the one that each record names.
+//! also hold records with older schemas, or with schemas of other subjects. For a JSON Schema, the records are
+//! validated one by one. For the other formats, the schema is compared with each record's writer schema.
 
 use anyhow::{Result, bail};
 use chronik_admin::schemas::{Decoder, Registry, Verdict, framed, scan};

@@ -1,6 +1,6 @@
 //! `chronik schema delete`.
 //!
-//! After a permanent deletion, records that name the schema can no longer be decoded. The command therefore first scans
+//! After a permanent deletion, records that use the schema can no longer be decoded. The command therefore first scans
 //! the subject's topic for such records, unless a remaining version of the subject has the same schema id.
 
 use anyhow::{Context, Result, bail};

@@ -68,7 +68,7 @@ pub fn run(arguments: &Arguments, target: &Target, printer: &mut Printer) -> Res
     printer.line(format!("imported {}; the registry had {present} already", counted(imported, "version")))
 }
 
-/// Returns the versions that the registry lacks, or the first conflict with what it has.
+/// Returns the versions that are missing from the registry. Fails if a version conflicts with an existing one.
 fn missing<'a>(registry: &mut Registry, versions: &'a [Stored]) -> Result<Vec<&'a Stored>> {
     let present = registry.list("deleted=true&subjectPrefix=:*:")?;
     let id = |stored: &Stored| (name::split(&stored.subject).0.to_owned(), stored.id);
@@ -108,7 +108,7 @@ fn is_same(registry: &mut Registry, present: &Stored, exported: &Stored) -> bool
             .is_some_and(|(present, exported)| present.is_equivalent(&exported))
 }
 
-/// Sorts versions so that each comes after those that it refers to.
+/// Sorts versions topologically, so that each comes after the versions that it refers to.
 fn in_order(mut rest: Vec<&Stored>) -> Vec<&Stored> {
     let mut sorted = Vec::new();
     while !rest.is_empty() {

@@ -1,4 +1,4 @@
-//! `chronik schema usage`: counts a topic's records by the schema that they name.
+//! `chronik schema usage`: counts a topic's records by the schema that they use.
 
 use anyhow::Result;
 use chronik_admin::Client;
@@ -11,7 +11,7 @@ use super::Target;
 use super::list::version;
 use crate::Printer;
 
-/// The most distinct identifiers that are listed. Plain binary data can appear to name a new schema in every record.
+/// The most distinct identifiers that are listed. Plain binary data can yield a new identifier in every record.
 const LISTED_MAX: usize = 1000;
 
 #[derive(clap::Args)]
@@ -24,10 +24,10 @@ pub struct Arguments {
     last: Option<u32>,
 }
 
-/// The number of keys or values, and the newest timestamp, for each schema. `None` stands for no schema.
+/// The number of keys or values, and the newest timestamp, for each schema. `None` means no schema.
 pub(super) type Counts = SortedMap<(Part, Option<Identifier>), (usize, Millis)>;
 
-/// Counts the records that `is_counted` accepts under their schema, and the others as having none.
+/// Counts a topic's keys and values by schema. If `is_counted` rejects an identifier, it is counted as no schema.
 pub(super) fn count(
     client: &mut Client,
     topic: &str,
@@ -77,7 +77,7 @@ pub fn run(arguments: &Arguments, target: &Target, printer: &mut Printer) -> Res
     printer.view(&view)
 }
 
-/// The keys or values that name one schema, or none.
+/// The statistics of the keys or values that use one schema, or that use no schema.
 struct Row {
     part: Part,
     id: Option<String>,

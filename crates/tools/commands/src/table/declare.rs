@@ -1,4 +1,4 @@
-//! `chronik table declare` and `recreate`: choose the columns of a table, or of a new one in its place.
+//! `chronik table declare` sets the columns of a table, and `recreate` replaces the table with a new one.
 
 use anyhow::{Result, anyhow, ensure};
 use chronik_admin::table::{MODE_KEY, Table, TableState, add_columns, sample};

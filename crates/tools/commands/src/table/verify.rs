@@ -1,4 +1,4 @@
-//! `chronik table verify`: has a table's committer compare it with its topic.
+//! `chronik table verify`: asks the broker that writes a table to compare the table with its topic.
 
 use anyhow::{Result, ensure};
 use chronik_admin::table::{Status, Table, TableState, Verdict};

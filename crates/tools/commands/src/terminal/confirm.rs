@@ -11,7 +11,7 @@ pub fn can_ask() -> bool {
     platform::current().has_terminal() && stdin().is_terminal()
 }
 
-/// Shows what is about to happen, and returns if the user agrees.
+/// Shows what is about to happen, and asks the user to confirm it.
 ///
 /// # Errors
 /// The user does not agree, or there is no terminal to ask in.

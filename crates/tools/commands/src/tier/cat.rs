@@ -1,5 +1,5 @@
-//! `chronik tier cat`: prints records from a bucket, without any cluster. Among diverging segments it chooses the same
-//! as a restore does. Unlike a restore, it also reads the segments before a gap in the offsets.
+//! `chronik tier cat`: prints records from a bucket, without any cluster. If segments diverge, it chooses the same ones
+//! as a restore would. Unlike a restore, it also reads the segments before a gap in the offsets.
 
 use anyhow::{Context, Result, bail, ensure};
 use chronik_admin::records::{Fetched, Position};

@@ -1,9 +1,9 @@
-//! `chronik tier rebuild`: adds the bucket's segments that the cluster's catalog lacks to the catalog.
+//! `chronik tier rebuild`: adds segments to the cluster's catalog that are in the bucket but missing from the catalog.
 //!
-//! If the catalog was lost, that is every segment. In a restored cluster, it is the segments into which the original
-//! cluster has since merged the restored ones. The bucket is only read, and the cluster may go on uploading and
-//! deleting. That is safe because of the order of the reads. The catalog is read after the listing, so it includes
-//! every upload that is still running. The manifests are read last, so those of deleted segments are gone by then.
+//! This is needed if the catalog was lost, or after a restore if the original cluster has since merged the restored
+//! segments into new ones. The bucket is only read, and the order of the reads makes it safe for the cluster to keep
+//! uploading and deleting. The catalog is read after the listing, so it includes every upload that is still running.
+//! The manifests are read last, so a segment that was deleted in the meantime has no manifest and is not added.
 
 use anyhow::{Context, Result, ensure};
 use chronik_admin::records::{CatalogReader, write_catalog};

@@ -1,7 +1,7 @@
 //! `chronik tier recall`: copies a topic's remote records back to the disks of all its replicas.
 //!
-//! The brokers do the copying, as long as the topic's uploads are off and it is marked for recall. The command
-//! sets both and asks every replica until it has the whole log, so it can be interrupted and run again.
+//! The brokers do the copying, as long as the topic's uploads are off and it is marked for recall. The command only
+//! makes these two changes and polls until every replica has the whole log, so it can be interrupted and run again.
 
 use std::time::Duration;
 

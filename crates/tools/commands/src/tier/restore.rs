@@ -42,7 +42,8 @@ pub struct Arguments {
 /// Runs `chronik tier restore`.
 ///
 /// # Errors
-/// The bucket or the cluster fails, or some topic was not restored. With `--follow`, only in the first pass.
+/// The bucket or the cluster fails, or some topic was not restored. With `--follow`, failures after the first pass are
+/// only warnings.
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let options = Options {
         selection: arguments.selection.clone(),

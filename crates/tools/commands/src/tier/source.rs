@@ -23,7 +23,7 @@ pub struct Source {
 }
 
 impl Source {
-    /// Returns the settings of the file, with the URL on top.
+    /// Returns the settings of the `--config` file, with `--url` overriding its `chronik.tier.url`.
     pub fn settings(&self) -> Result<SortedMap<String, String>> {
         let mut settings = self.config.as_deref().map(loader::read).transpose()?.unwrap_or_default();
         settings.extend(self.url.clone().map(|url| ("chronik.tier.url".to_owned(), url)));

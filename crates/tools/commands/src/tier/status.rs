@@ -119,7 +119,8 @@ fn note(TieredTopic { topic, is_read_only, .. }: &TieredTopic, status: &Status) 
     notes.into_iter().flatten().collect::<Vec<_>>().join("; ")
 }
 
-/// Adds the columns that sum up the partitions which `of` returns for a row. They are unknown if there are none.
+/// Adds the size and lag columns, aggregated over the partitions that `of` returns for each row. A row without
+/// partitions shows them as unknown.
 fn with_amounts<'a, T>(view: View<'a, T>, of: &'a dyn Fn(&'a T) -> Vec<&'a TieredPartition>) -> View<'a, T> {
     let sum = move |row, part: fn(&TieredPartition) -> i64| {
         of(row).into_iter().map(|one| part(one).unsigned_abs()).reduce(u64::saturating_add)

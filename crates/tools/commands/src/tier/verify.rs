@@ -1,8 +1,8 @@
 //! `chronik tier verify`: compares a bucket with the catalog of a running cluster. It changes nothing.
 //!
-//! The cluster goes on uploading and deleting in the meantime, so the catalog is read before and after the bucket. A
+//! The cluster keeps uploading and deleting in the meantime, so the catalog is read before and after the bucket. A
 //! segment is reported only if it was finished in both readings, and an object counts as foreign only if neither
-//! reading names it.
+//! reading lists it.
 
 use anyhow::{Context, Result, ensure};
 use chronik_admin::records::CatalogReader;
@@ -52,7 +52,7 @@ struct Report {
     damaged: Vec<String>,
     /// The segments that the catalog lacks, and that may be the only copy of their records.
     unlisted: Vec<String>,
-    /// The keys of the other objects that the catalog does not name.
+    /// The keys of the other objects that the catalog does not list.
     foreign: Vec<String>,
 }
 

@@ -78,8 +78,7 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     } else {
         SortedSet::new()
     };
-    // Handle the topics that are deleted already first, so that they are reported even if a later failure stops the
-    // loop.
+    // Put the bulk-deleted topics first, so that they are reported even if a later failure stops the loop.
     names.sort_by_key(|name| !deleted.contains(name));
     let mut gone = Vec::new();
     let outcome = each(&names, printer, |name| {
@@ -117,8 +116,8 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     outcome
 }
 
-/// Returns the deleted topics with these names that are kept for an undelete. Without `are_needed`, it uses a short
-/// timeout and returns `None` on any failure.
+/// Returns the deleted topics with these names that are kept for an undelete. If `are_needed` is false, the lookup is
+/// best-effort: it uses a short timeout and returns `None` on any failure.
 fn kept(
     client: &Client,
     names: &[String],

@@ -95,9 +95,9 @@ pub(super) fn find(client: &mut Client, name: &str, id: Option<TopicId>) -> Resu
     })
 }
 
-/// Returns the groups' offsets in the deleted topic. Fails if a group cannot resume from them, unless the user accepts
-/// that. This runs before the undelete, because a running group would start reading the topic afresh as soon as it is
-/// back.
+/// Returns the groups' offsets in the deleted topic. If a group cannot resume from them, this fails, or only warns with
+/// `--accept-offset-loss` or `--dry-run`. It must run before the undelete, because a running group would start reading
+/// the topic afresh as soon as it is back.
 fn groups(client: &mut Client, deleted: &Deleted, arguments: &Arguments) -> Result<Vec<GroupOffsets>> {
     let (groups, obstacles) = match GroupOffsets::all(client, deleted.topic_id, &deleted.name) {
         Ok(groups) => {

@@ -1,9 +1,9 @@
 //! `chronik transaction abort`: aborts a whole transaction through its coordinator, or a hanging one by writing an
 //! abort marker to its partition.
 //!
-//! Such a marker bypasses the coordinator. Consumers then see only part of the transaction if it is still active and
-//! commits later, or if it was committed and only this partition's marker is missing. The command refuses both cases
-//! without `--force`, provided that the user may describe the transactional id.
+//! Writing the marker bypasses the coordinator. Consumers then see only part of the transaction if it is still active
+//! and commits later, or if it was committed and only this partition's marker is missing. The command refuses both
+//! cases without `--force`, but it can detect them only if the user may describe the transactional id.
 
 use anyhow::{Context, Result, bail};
 use chronik_admin::transactions::{self, ONGOING, Open};

@@ -1,4 +1,4 @@
-//! `chronik user delete`: deletes the passwords and groups of the named users.
+//! `chronik user delete`: deletes the passwords and group memberships of the named users.
 
 use anyhow::{Result, bail};
 use chronik_admin::{Error, users};

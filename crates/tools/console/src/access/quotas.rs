@@ -14,7 +14,7 @@ use crate::visit::{Answer, Visit};
 
 /// The quota entity types.
 const KINDS: &[&str] = &["user", "client-id", "ip"];
-/// The form value that stands for the default entity.
+/// The form value that represents the default entity.
 const DEFAULT: &str = "<default>";
 
 fn limit(quota: &Quota) -> String {

@@ -73,7 +73,7 @@ pub(crate) fn ask_delete(visit: &Visit) -> Result<Answer> {
     Ok(Answer::Page(page::frame(visit, &format!("Delete {name}"), &body)))
 }
 
-/// Deletes the user's passwords and groups.
+/// Deletes the user's passwords and group memberships.
 pub(crate) fn delete(visit: &Visit) -> Result<Answer> {
     let name = visit.field("name");
     if !users::delete(&mut visit.client(), name)? {

@@ -19,7 +19,7 @@ pub(super) fn button(visit: &Visit, name: &str, task: Option<u32>, verb: &str, l
 /// Sends the change to the Connect worker, which applies it asynchronously.
 pub(crate) fn change(visit: &Visit) -> Result<Answer> {
     let name = visit.raw_field("name");
-    // As a path segment, these names would address another resource, however they are escaped.
+    // Even when escaped, these names would address a different resource if used as a path segment.
     ensure!(!["", ".", ".."].contains(&name), "A connector named {name:?} cannot be addressed in a URL.");
     let verb = visit.field("verb");
     let task = visit.number::<u32>("task")?;

@@ -52,8 +52,8 @@ fn pattern(text: &str) -> Regex {
     Regex::new(text).expect("the pattern is valid")
 }
 
-/// Redacts the traces of one connector. Holds the texts to replace, each with its setting's key, or `None` if not all
-/// secrets are known.
+/// Redacts the traces of one connector. It maps each text to replace to its setting's key. The map is `None` if some
+/// secrets are unknown, in which case whole messages are hidden.
 pub(super) struct Redactor<'a>(Option<SortedMap<String, &'a str>>);
 
 impl<'a> Redactor<'a> {

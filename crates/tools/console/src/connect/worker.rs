@@ -21,7 +21,7 @@ use crate::visit::Visit;
 
 const LIMITS: Limits = Limits { time: REQUEST_TIMEOUT, bytes: 16 << 20 };
 
-/// The worker, for a visitor who has been authorized.
+/// A client of the Connect worker. It exists only once the visitor has been authorized.
 pub(super) struct Worker<'a> {
     visit: &'a Visit,
     config: &'a ConnectConfig,

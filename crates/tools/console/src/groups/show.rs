@@ -1,4 +1,4 @@
-//! `/group`: a group's lag with its history, by topic and by partition; its members, and its settings.
+//! `/group`: a group's lag (over time, by topic and by partition), its members, and its settings.
 
 use anyhow::Result;
 use chronik_admin::group::{self, Described, Kind, Member, Row, Total, Totals, sum_by_topic};

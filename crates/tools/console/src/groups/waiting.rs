@@ -17,7 +17,7 @@ use crate::visit::{Answer, Visit, link};
 /// The most records, and the most keys, on a group's page.
 const LISTED_MAX: usize = 50;
 
-/// The record that a request names.
+/// The record that a request refers to.
 struct Named<'a> {
     topic: &'a str,
     partition: i32,
@@ -97,7 +97,7 @@ pub(crate) fn ask(visit: &Visit) -> Result<Answer> {
     Ok(Answer::Page(page::frame(visit, label, &body)))
 }
 
-/// Delivers or cancels the paused records that the request names.
+/// Delivers or cancels the paused records that the request selects.
 pub(crate) fn change(visit: &Visit) -> Result<Answer> {
     let id = visit.raw_field("id");
     let (action, record) = request(visit)?;

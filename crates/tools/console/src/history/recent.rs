@@ -17,7 +17,7 @@ use crate::visit::{Answer, Visit, link};
 
 /// The change feed.
 const FEED: &str = chronik_metadata::cluster::META_TOPIC;
-/// How many of the newest records are read.
+/// How many of the change feed's newest records are read.
 const READ: usize = 2000;
 /// Records larger than this are left out. A typical one is a few hundred bytes of JSON.
 const RECORD_BYTES: usize = 64 << 10;

@@ -9,7 +9,7 @@ use maud::{Markup, html};
 use super::parts::{Tone, badge};
 use super::visit::link;
 
-/// Renders a badge that links to a topic's mirror, if the mirror currently fills the topic.
+/// Renders a badge that links to a topic's mirror, if the topic is currently a read-only copy.
 pub(crate) fn mark(of: &MirroredTopic) -> Markup {
     html! { @if of.state.is_read_only() {
         a href=(link("/mirror", &[("name", &of.mirror)])) { (badge(Tone::Neutral, &format!("mirror: {}", of.state))) }

@@ -49,7 +49,7 @@ pub(super) fn chosen(visit: &Visit) -> Result<Vec<Column>> {
     headings.map(column).collect()
 }
 
-/// Returns a record's cell in each column; `None` where it lacks the field.
+/// Returns a record's cell in each column; `None` if the record does not have that field.
 pub(super) fn cells(columns: &[Column], decoder: &Decoder<'_>, record: &Record<'_>) -> Vec<Option<String>> {
     let mut key = None;
     let mut value = None;

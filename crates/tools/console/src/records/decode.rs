@@ -20,8 +20,8 @@ use crate::node::{LocalSchemas, ParsedVersion};
 use crate::registry::Registry;
 use crate::visit::Visit;
 
-/// The highest plausible schema id. If bytes appear to name a higher id that the registry does not have, they are
-/// assumed to have no schema, and get no note about it.
+/// The highest plausible schema id. Bytes that seem to carry a higher id, unknown to the registry, are assumed to have
+/// no schema and are shown without a note.
 const LIKELY_ID_MAX: i32 = 1_000_000;
 
 /// A key, a value or the value of a header, decoded and truncated.
@@ -124,10 +124,10 @@ pub(crate) struct Decoder<'a> {
     value_as: (Format, Notation),
     /// The most bytes that are kept of a key, of a value, and of the headers together.
     pub limit: usize,
-    /// The registry's schemas, loaded when the first record appears to name one. The error says why they are
+    /// The registry's schemas, loaded when the first record appears to use one. The error says why they are
     /// unavailable.
     schemas: OnceCell<Result<Box<dyn LocalSchemas>, String>>,
-    /// The schemas that records have named so far.
+    /// The schemas that the records have used so far.
     named: RefCell<SortedMap<(Part, Identifier), ParsedVersion>>,
 }
 
@@ -196,8 +196,8 @@ impl<'a> Decoder<'a> {
         })
     }
 
-    /// Decodes bytes that appear to name a schema, and returns the result with that schema's version. The error is a
-    /// note for the visitor if the bytes probably do name a schema, and `None` otherwise.
+    /// Decodes bytes that seem to carry a schema identifier, and returns the result with that schema's version. On
+    /// failure, returns a note for the visitor if the identifier is plausible, and `None` otherwise.
     fn with_schema(
         &self,
         part: Part,
@@ -205,7 +205,7 @@ impl<'a> Decoder<'a> {
     ) -> Result<(Reading, Arc<Version>), Option<String>> {
         let identifier = framed.identifier;
         let is_likely = match identifier {
-            // Schema ids are positive. Any small 64-bit integer begins with zeros, and so appears to name id 0.
+            // Schema ids are positive. Any small 64-bit integer begins with zeros, and so looks like schema id 0.
             Identifier::Id(id) if id.0 <= 0 => return Err(None),
             Identifier::Id(id) => id.0 <= LIKELY_ID_MAX,
             Identifier::Guid(_) => true,

@@ -1,4 +1,4 @@
-//! The fields of the form for a new record that say when a schedule delivers it.
+//! The delivery fields of the form for a new record. They are shown if the topic is a schedule.
 
 use anyhow::{Result, anyhow, ensure};
 use chronik_admin::schedule::delivery_headers;
@@ -20,7 +20,7 @@ pub(super) fn fields(visit: &Visit, target: &str) -> Markup {
     }
 }
 
-/// Returns the headers that the fields stand for.
+/// Converts the submitted fields into record headers.
 pub(super) fn headers(visit: &Visit) -> Result<Vec<(&'static str, String)>> {
     let filled = |name| Some(visit.field(name)).filter(|text| !text.is_empty());
     let delay =

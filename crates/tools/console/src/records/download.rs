@@ -1,6 +1,6 @@
 //! `/records/download`: records as a file, with one line of JSON for each, as `chronik consume -o json` prints them.
 //!
-//! The URL names each record as `PARTITION=OFFSET`. Each item of a record list adds such a field to the list's download
+//! The URL lists each record as `PARTITION=OFFSET`. Each item of a record list adds such a field to the list's download
 //! form, so the file has exactly the page's records, including those that later search steps have added. The records
 //! are read again, so that none is truncated.
 

@@ -34,7 +34,7 @@ struct Typed {
     text: String,
     /// The text without the white space of indented JSON.
     compact: String,
-    /// The bytes that the text stands for, if it consists of hexadecimal digits.
+    /// The text decoded as hexadecimal, if it consists of hexadecimal digits.
     bytes: Option<Vec<u8>>,
 }
 
@@ -64,7 +64,8 @@ impl Typed {
         let formats = [Format::Text, Format::Int32, Format::Int64, Format::Double, Format::Hex];
         let keys = formats.iter().filter_map(|format| format.encode(&self.text));
         let keys = keys.chain([self.compact.clone().into()]).collect();
-        // With an explicit format, no key is decoded by a schema. But text stands for any bytes that are not UTF-8.
+        // Only `Auto` decodes keys with a schema. `Text` is included because it shows invalid UTF-8 as the replacement
+        // character, which `KeySearch` must see to know that the stored bytes cannot be listed.
         let may_decode = matches!(Format::chosen(visit, Part::Key), Format::Auto | Format::Text);
         Some(KeySearch::new(keys, may_decode.then_some(&*self.compact)))
     }

@@ -6,7 +6,7 @@ use maud::{Markup, html};
 
 use crate::visit::Visit;
 
-/// Larger 64-bit integers are not guessed. Counts and timestamps, even in microseconds, are smaller.
+/// Eight bytes are guessed to be an integer only below this value. Counts and microsecond timestamps are smaller.
 const GUESSED_MAX: u64 = 1 << 53;
 /// The form value that selects [`Format::Auto`] with Avro's own JSON encoding.
 pub(super) const AVRO_JSON: &str = "avro-json";

@@ -1,8 +1,8 @@
 //! A key's history: a backward search for the key, with what has changed between its records.
 //!
-//! The difference between two records is rendered above the older one, when that is found. The newer record may be from
-//! an earlier step of the search, so the URL of the next step names it. Records are compared only within a partition,
-//! because only there do they have an order. Aborted records are not compared.
+//! When the search finds a record, its difference from the next newer one is rendered above it. The newer record may
+//! have been found in an earlier step of the search, so each step passes its offset on in the URL. Records are compared
+//! only within a partition, because partitions have no common order. Aborted records are not compared.
 
 use std::cmp::Reverse;
 

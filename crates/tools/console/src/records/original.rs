@@ -61,13 +61,13 @@ pub(super) struct Piece {
 
 pub(super) struct Framing {
     pub schema: ParsedVersion,
-    /// The bytes before the payload, which name the schema. Empty if a header names it.
+    /// The bytes before the payload, which identify the schema. Empty if the identifier is in a header.
     pub prefix: Vec<u8>,
     pub message: Vec<u32>,
 }
 
 impl Original {
-    /// Reads the record that the request names as `again=PARTITION:OFFSET`, if it names one.
+    /// Reads the record given by the request's `again=PARTITION:OFFSET` field. Returns `None` without that field.
     ///
     /// # Errors
     /// The record is gone, or is not the one that the form was made from.
@@ -135,7 +135,7 @@ impl Original {
         self.headers.iter().map(|(_, name, value)| (&name[..], value.as_deref()))
     }
 
-    /// Returns the header that a line of the form stands for; `None` if the line is new or edited.
+    /// Returns the original header that a line of the form represents; `None` if the line is new or edited.
     ///
     /// # Errors
     /// The line is an edited placeholder.

@@ -1,6 +1,6 @@
 //! Reads records for a page, with limits on their number, the time taken and the memory used.
 //!
-//! It reads with `read_uncommitted`, so that records of aborted and open transactions are found too, and marks those.
+//! Fetches use `read_uncommitted`, so records of aborted and open transactions are found too, and are marked as such.
 
 use std::time::{Duration, Instant};
 

@@ -54,7 +54,7 @@ struct Window {
 }
 
 impl Window {
-    /// Returns what is left of the range: it begins with the first match that is not shown.
+    /// Returns the part of the range that is left to search, including any matches that are not shown yet.
     fn rest(&self, is_backward: bool) -> Position {
         let unshown = self.matches.front().map(|record| record.offset);
         if is_backward {
@@ -66,7 +66,7 @@ impl Window {
 }
 
 impl Search {
-    /// Begins to search `ranges`, or goes on with what the request says is left of them.
+    /// Starts a search of `ranges`, or resumes it from the offsets in the request's `rest` field.
     pub(super) fn of(visit: &Visit, ranges: Vec<Position>, is_backward: bool) -> Result<Search> {
         let mut ranges = VecDeque::from(ranges);
         if !visit.field("rest").is_empty() {
@@ -170,7 +170,7 @@ impl Search {
         taken
     }
 
-    /// Returns a URL that goes on where this step has ended.
+    /// Returns a URL that resumes the search where this step has ended.
     fn link(&self, visit: &Visit, path: &str, more: &[(&str, &str)]) -> String {
         let edge = |range: &Position| if self.is_backward { range.end } else { range.next };
         let rest: Vec<_> =
@@ -203,7 +203,7 @@ impl Search {
         } }
     }
 
-    /// Renders the link to a new page that goes on from here.
+    /// Renders the link that continues the search on a new page.
     pub(super) fn next_page(&self, visit: &Visit) -> Markup {
         html! { @if !self.ranges.is_empty() { a href=(self.link(visit, "/records", &[])) rel="next" { "Search on →" } } }
     }

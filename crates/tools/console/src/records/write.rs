@@ -79,7 +79,7 @@ impl Target {
         Ok(())
     }
 
-    /// Returns how the original's key or value names its schema, if it has one.
+    /// Returns the schema and framing of the original record's key or value, if it has a schema.
     fn framing(&self, part: Part) -> Option<&Framing> {
         self.original.as_ref()?.piece(part).framing.as_ref()
     }
@@ -133,7 +133,7 @@ impl Target {
         Ok(Some(bytes))
     }
 
-    /// Writes the record in the form. Returns its partition and, if the broker tells it, its offset.
+    /// Writes the record in the form. Returns its partition and, if the broker reports it, its offset.
     fn send(&self, visit: &Visit, client: Client) -> Result<(i32, Option<i64>)> {
         let key = self.encode(visit, Part::Key)?;
         let value = self.encode(visit, Part::Value)?;

@@ -59,7 +59,7 @@ pub(crate) fn set_level(visit: &Visit) -> Result<Answer> {
     Ok(Answer::Redirect(link("/schema", &[("subject", name)])))
 }
 
-/// Says what a deletion does, and asks whether one version or all are to go.
+/// Explains what a deletion does, and asks whether to delete one version or all of them.
 pub(crate) fn ask_delete(visit: &Visit) -> Result<Answer> {
     let name = Subject::find(visit)?.name;
     let target = link("/schema/delete", &[("subject", name)]);

@@ -92,7 +92,7 @@ fn facts(shown: &Stored, config: &Json) -> Markup {
     } }
 }
 
-/// Renders the newest versions as options. A negative number stands for a soft-deleted version.
+/// Renders the newest versions as options. In `numbers`, soft-deleted versions are negated.
 fn options(numbers: &[i64], selected: Option<i64>) -> Markup {
     let is_selected = |number: i64| selected == Some(number.abs());
     let offered =

@@ -13,7 +13,7 @@ use crate::page;
 use crate::parts::{confirm_by_name, confirmed_name, count, counted, with_code};
 use crate::visit::{Answer, Visit, link};
 
-/// In DeleteRecords, this offset stands for the high watermark.
+/// In DeleteRecords, this offset means the high watermark.
 const HIGH_WATERMARK: Offset = Offset(-1);
 
 /// Shows what would be lost and asks for confirmation.

@@ -14,7 +14,7 @@ fn partitions_of(topic: &str) -> String {
     link("/topic/partitions", &[("topic", topic)])
 }
 
-/// Says what more partitions change, and asks for their number. With a number, it asks for confirmation.
+/// Explains the effects of adding partitions, and asks for the new count. Once that is valid, asks for confirmation.
 pub(crate) fn ask(visit: &Visit) -> Result<Answer> {
     let name = visit.field("name");
     let mut client = visit.client();

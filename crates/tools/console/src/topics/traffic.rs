@@ -1,6 +1,6 @@
 //! The tabs about a topic's clients: the groups that consume it, and the producers that write to it.
 //!
-//! Kafka's protocol names only idempotent and transactional producers, and only by their ids. A producer's rate is the
+//! Kafka's protocol lists only idempotent and transactional producers, and only by their ids. A producer's rate is the
 //! growth of its sequence numbers.
 
 use std::time::Duration;

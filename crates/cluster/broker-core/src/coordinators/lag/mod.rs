@@ -29,7 +29,7 @@ use super::Coordinators;
 use age::{Age, Found};
 
 const USER: &str = "lag";
-/// The most pairs of a group and a partition on the page.
+/// The maximum number of (group, partition) pairs on the metrics page.
 const NAMED_MAX: usize = 10_000;
 /// The timeout of each step of a scrape, except the lookup of end offsets. All timeouts together stay well below
 /// Prometheus' usual scrape timeout of ten seconds.

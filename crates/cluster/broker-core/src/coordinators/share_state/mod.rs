@@ -1,7 +1,7 @@
 //! Hosts this broker's share coordinator shards, and is the client with which partition leaders and the group
 //! coordinator reach any share coordinator.
 //!
-//! A call for a shard of this broker is a function call. The others are collected for each coordinator ([`remote`]).
+//! A call to a local shard is submitted directly. Calls to other brokers are batched per coordinator ([`remote`]).
 //! The state logic itself is in [`chronik_coordinator::share_state`].
 
 mod messages;

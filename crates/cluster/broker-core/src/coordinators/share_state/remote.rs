@@ -146,7 +146,7 @@ async fn send_round(coordinators: &Coordinators, to: NodeId, calls: &[Queued]) {
     join_all(sent).await;
 }
 
-/// Groups calls into requests. A request has one group and one kind of call. It names each share partition only once,
+/// Groups calls into requests. A request has one group and one kind of call. It lists each share partition only once,
 /// because the response identifies its results by partition alone.
 fn into_requests(calls: &[Queued]) -> Vec<Vec<&Queued>> {
     let mut seen = SortedMap::<_, usize>::new();

@@ -34,8 +34,8 @@ pub(crate) fn add_handlers(replicas: &Arc<Replicas>, handlers: &mut Handlers) {
     });
 }
 
-/// Checks that undeleting a topic under the name `new` weakens neither its ACLs nor the audit of its reads. Both go by
-/// the topic's name, and only a broker knows its own settings for them.
+/// Checks that undeleting a topic under the name `new` weakens neither its ACLs nor the audit of its reads, which both
+/// depend on the topic's name. This runs on the broker, because only it knows its authorizer and audit settings.
 fn check_name(cluster: &Cluster, id: TopicId, new: &str) -> Result<(), Refusal> {
     let image = cluster.image();
     let old = image.state.kept_topic(id).ok_or(ErrorCode::UnknownTopicId)?.name;

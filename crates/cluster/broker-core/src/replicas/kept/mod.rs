@@ -142,7 +142,7 @@ impl Reconcile {
         self.review_kept(image);
     }
 
-    /// Gives kept logs to the successors that the image has, and removes those that it no longer keeps.
+    /// Hands kept logs over to successor topics that now exist, and removes the logs that the image no longer keeps.
     pub(super) fn review_kept(&mut self, image: &MetadataImage) {
         let state = &image.state;
         let has_ended = |(id, kept): &(&TopicId, &KeptLogs)| {

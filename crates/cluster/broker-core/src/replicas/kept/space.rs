@@ -1,5 +1,5 @@
 //! Removes the kept logs of deleted topics early: when they exceed `chronik.topic.undelete.bytes`, and before a disk is
-//! full. Under the size limit, earlier deletions have priority over later ones. When a disk is filling up, the largest
+//! full. Under the size limit, the topics that were deleted first are kept. When a disk is filling up, the largest
 //! topic is removed first, so that the fewest topics are lost.
 
 use std::path::PathBuf;
@@ -38,8 +38,8 @@ pub(crate) async fn watch_space(replicas: Arc<Replicas>) {
     }
 }
 
-/// Removes the kept logs of a full directory, and of those that may share its disk. Returns whether there were any.
-/// Blocks.
+/// Removes the kept logs in the directory `full`, and in all other directories that are short of space, since those may
+/// share its disk. Returns whether any log was removed. Blocks.
 pub(crate) fn give_up_all(replicas: &Replicas, full: usize) -> bool {
     if replicas.dirs.iter().all(|dir| dir.removed_bytes.load(Ordering::Relaxed) == 0) {
         return false;

@@ -50,8 +50,8 @@ pub async fn alter(replicas: &Arc<Replicas>, wanted: Wanted) -> SortedMap<TopicP
     }
 }
 
-/// Whether the controller still has the replica in `dir`, although it has moved away. No future log may be created
-/// there until that changes, because a restart could take it for the complete replica.
+/// Whether the metadata still assigns the replica to `dir`, although it has moved away. No future log may be created in
+/// `dir` meanwhile, because a restart could mistake it for the complete replica.
 fn is_still_assigned(replicas: &Replicas, image: &MetadataImage, partition: &Partition, dir: usize) -> bool {
     let dir = &replicas.dirs[dir].data;
     let topic = image.state.topic(partition.topic_id);

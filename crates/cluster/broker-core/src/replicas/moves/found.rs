@@ -1,8 +1,8 @@
 //! Handles the future logs that are found at startup, whether Chronik or Kafka created them.
 //!
 //! A move continues when its partition has been opened in another directory. Any other future log is deleted, with one
-//! exception. Kafka reports the new directory to the controller shortly before it switches, so if the controller names
-//! the future log's directory and the original is gone, the future log is the replica
+//! exception: if the metadata assigns the replica to the future log's directory and the original is gone, the future
+//! log becomes the replica. Kafka leaves this state, because it reports the new directory shortly before it switches
 //! (`LogManager.recoverAbandonedFutureLogs`). A Chronik follower that replaces its log with a second copy relies on the
 //! same rule.
 

@@ -2,7 +2,7 @@
 //! new directory.
 //!
 //! A move does not wait for the controller. If the node restarts before the controller has heard of the move, and the
-//! new directory is missing, the metadata still names the former directory, which has no log. Without a marker that
+//! new directory is missing, the metadata still points to the former directory, which has no log. Without a marker that
 //! would look like a partition that was never written, and it would start again empty.
 //!
 //! A marker is an empty file `<topic id>.<partition>.<directory id>.moved`, which Kafka ignores.

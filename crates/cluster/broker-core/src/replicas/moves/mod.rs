@@ -2,8 +2,8 @@
 //!
 //! A move exists on disk as its `-future` folder, from the request on, so it survives a restart ([`found`]). Requests
 //! start and cancel moves ([`alter`]), and tasks run a few of them at a time ([`run`]). The controller learns of the
-//! new directory only after the switch, because Kafka treats a future log as complete if the controller names its
-//! directory.
+//! new directory only after the switch, because Kafka treats a future log as complete if the metadata assigns the
+//! replica to its directory.
 
 mod alter;
 pub(crate) mod found;
@@ -24,7 +24,7 @@ use crate::limits::rate::Rate;
 pub use alter::{alter, name_fits};
 pub(crate) use run::start;
 
-/// The most preferred directories that are remembered. The limit is needed because their partitions may never be
+/// The maximum size of `MovesState::preferred`. The limit is needed because the partitions in that map may never be
 /// assigned to this broker.
 const PREFERRED_MAX: usize = 100_000;
 

@@ -16,7 +16,7 @@ use crate::limits::rate::Limit;
 use crate::replicas::Replicas;
 use crate::replicas::reconcile::Reconcile;
 
-/// The pause of a move that cannot go on at the moment. The throttle is read again after this long, too.
+/// How long a blocked move sleeps before it retries. A throttled move also rereads its limit at this interval.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Starts a task for each move when its turn comes, until the node stops.
@@ -124,7 +124,7 @@ async fn switch(replicas: &Arc<Replicas>, one: &Arc<Move>) -> (Next, u64) {
 }
 
 /// Writes a [`Marker`] in the log's directory that says where the log is about to move, unless an earlier attempt did.
-/// If the disk is too full for the marker, the move goes on without it. Blocks.
+/// If the disk is too full for the marker, the move continues without it. Blocks.
 fn mark(replicas: &Replicas, one: &Move) {
     let marker = Marker { from: one.from, to: replicas.dirs[one.to].data.id };
     if replicas.reconcile.lock().markers.of(key_of(one)).contains(&marker) {

@@ -46,7 +46,7 @@ enum FollowUp {
     Skip(Skip),
     /// Restart the log at this offset, with the batches that contain it, if any.
     StartOver(Offset, Option<Verified>),
-    /// Replace the log with its second copy.
+    /// Replace the log with its second copy, which was fetched anew because the replica may have missed tombstones.
     Replace,
     /// Wait for room for a second copy, or for more replicas in sync.
     AwaitRoom,
@@ -66,7 +66,7 @@ pub(super) struct Round {
     replacing: Keys,
     /// The partitions to hand to the catch-up fetcher or, if this is the catch-up fetcher, back to the ordinary one.
     leaving: Keys,
-    /// The streamed partitions that have caught up, and are not in the ISR yet.
+    /// The partitions that have caught up but are not in the ISR yet, and whose leader sends records ahead (streams).
     joining: Keys,
     backlog_bytes: usize,
 }
@@ -89,7 +89,7 @@ impl Fetcher {
                 let is_streamed = data.continued_offset != Offset::NONE && !records.is_empty();
                 round.bytes += records.len();
                 let is_backlog = self.inbox.is_catch_up() && records.len() >= BACKLOG_BYTES_MIN;
-                // Verifying old messages decompresses them, which is too slow for this thread.
+                // Verifying the old message formats decompresses them, which is too slow for this thread.
                 let records = if Message::parse(&records).is_ok() {
                     blocking::run(&*self.replicas.cluster.env, move || verify(records)).await
                 } else {

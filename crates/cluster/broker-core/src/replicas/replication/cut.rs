@@ -107,8 +107,8 @@ impl Fetcher {
 
     /// Handles finished truncations and resumes fetching their partitions.
     pub(super) fn on_truncated(&mut self, outcome: TruncationOutcome) {
-        // Any other queued truncation of these partitions was computed from the old log. It may be of a later leader
-        // epoch, and the partition waits for it, so it counts as finished.
+        // Any other queued truncation of these partitions was computed from the old log, so drop it. Report it as
+        // finished, because it may belong to a later leader epoch, in which the partition is paused until it ends.
         let truncated: SortedSet<Key> = outcome.iter().map(|((key, _), _)| *key).collect();
         let (outdated, waiting) =
             self.truncations.waiting.drain(..).partition(|(key, _)| truncated.contains(key));

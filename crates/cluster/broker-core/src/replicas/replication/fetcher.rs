@@ -97,7 +97,7 @@ pub(super) struct Followed {
     pub(super) partition: Arc<Partition>,
     pub(super) epoch: LeaderEpoch,
     pub(super) paused_until: Option<Duration>,
-    /// Whether the fetcher's progress lists the partition as paused, which lasts until a fetch succeeds.
+    /// Whether the partition is listed as paused in the fetcher's progress report. Cleared when a fetch succeeds.
     is_held_up: bool,
     failures: u32,
     /// How often skipping the remote records has failed. After a few failures the follower copies them instead, if it
@@ -282,7 +282,7 @@ impl Fetcher {
             return !self.to_add.is_empty() || !self.due.is_empty() || !self.session.is_empty();
         }
         // Outside a stream, do not pipeline a request just for new fetch positions. The leader would answer the request
-        // in flight at once, with the records that it has just sent, and would go on sending everything twice.
+        // in flight at once, with the records that it has just sent, and would keep sending everything twice.
         let has_news = self.may_add() && (self.has_new_consumer || !self.to_add.is_empty());
         (self.is_streamed || has_news)
             && self.in_flight.len() < 2 * self.window()
@@ -604,9 +604,9 @@ impl Fetcher {
 /// Returns a stream's window after a round that has synced `bytes`. `single` is the most that one response could have
 /// held for the round's partitions.
 ///
-/// A window larger than a slow disk can take only makes all partitions wait behind a busy one. But the time of a small
-/// round shows the disk's latency and not its throughput, and a link with a long round trip needs many rounds in
-/// flight. So only a round that is both large and slow shrinks the window.
+/// The window shrinks after a round that is both large and slow, because on a slow disk a large window makes all
+/// partitions wait behind a busy one. A small slow round leaves it unchanged: its duration shows the disk's latency,
+/// not its throughput, and a link with a long round trip needs a large window.
 fn window_after(before: u32, bytes: usize, took: Duration, single: usize) -> u32 {
     let wanted = if took <= ROUND_TIME {
         u128::from(before) * 5 / 4

@@ -27,7 +27,7 @@ use crate::replicas::Replicas;
 const BACKOFF: Duration = Duration::from_millis(50);
 /// The most partitions per request. The controller decides a request in one step, and writes it as one batch.
 const PARTITIONS_MAX: usize = 4000;
-/// The most changes of one response that are each logged at INFO. More get one line together.
+/// Up to this many ISR changes per response are logged individually at INFO. Beyond that, one line summarizes them.
 const LOGGED_MAX: usize = 20;
 
 /// Partitions whose ISR may need to change.

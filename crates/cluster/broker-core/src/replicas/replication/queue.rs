@@ -24,7 +24,7 @@ impl<T> Queue<T> {
         self.items.contains_key(&key)
     }
 
-    /// Adds an entry. One that the partition already has is replaced, and its place is kept.
+    /// Adds an entry. If the partition is already queued, replaces its entry and keeps its position.
     pub(super) fn push(&mut self, key: Key, item: T) {
         if self.items.insert(key, item).is_none() {
             self.order.push_back(key);

@@ -98,7 +98,7 @@ impl Session {
         self.changed.insert(key);
     }
 
-    /// Sets whether a stream's leader keeps sending a partition's records without waiting for the next fetch position.
+    /// Sets whether the leader keeps sending a partition's records without waiting for the next fetch position.
     pub(super) fn set_sends_ahead(&mut self, key: Key, sends_ahead: bool) {
         if let Some(entry) = self.sent.get_mut(&key) {
             entry.sends_ahead = sends_ahead;

@@ -224,9 +224,9 @@ impl Job {
         }
     }
 
-    /// Returns the remote part up to the leader's local start offset, taken from one of the `segments` that continue
-    /// beyond that offset with records that the leader does not have. This happens only after an unclean election that
-    /// follows a merge of remote segments. The producer state at that offset is lost in this case.
+    /// Cuts one of `segments` at the leader's local start offset, and returns the remote part up to there. These
+    /// segments extend beyond that offset with records that the leader does not have, which happens only if an unclean
+    /// election follows a merge of remote segments. The producer state at that offset is lost.
     async fn cut(
         &self,
         segments: Vec<Arc<RemoteSegment>>,

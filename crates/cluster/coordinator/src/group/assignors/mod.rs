@@ -1,4 +1,4 @@
-//! Server-side assignors of consumer and share groups: one file each, pure.
+//! The server-side assignors of consumer and share groups. Each is a pure function in its own file.
 
 mod range;
 mod simple;

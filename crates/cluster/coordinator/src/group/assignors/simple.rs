@@ -55,7 +55,7 @@ fn assign_pool(
     let share = slots / members.len();
     let mut extras = slots % members.len();
     let mut free: SortedMap<Partition, usize> = partitions.iter().map(|one| (*one, sharing)).collect();
-    // Members by their load in this pool, and then in all pools so far, which spreads the remainders of small topics.
+    // Order members by their load in this pool, then by their total load, so that leftover partitions spread evenly.
     let mut order = SortedSet::new();
     for at in members {
         let of_topic = |topic: &TopicId| {

@@ -1,10 +1,9 @@
-//! `uniform`: as even as subscriptions allow, and moving as little as that needs (`UniformAssignor`).
+//! The `uniform` assignor (`UniformAssignor`): balances as evenly as the subscriptions allow, and moves few partitions.
 //!
-//! Members keep their partitions, down to an even share; free partitions go to the member with the fewest;
-//! where subscriptions differ, partitions then move from members with more to members with fewer until no
-//! move helps.
+//! Members keep their partitions, up to an even share. Each free partition goes to the least loaded member. If
+//! subscriptions differ, partitions then move from more loaded to less loaded members until no move helps.
 //!
-//! Members and topics are numbered in the order of their ids, so that sets of topics are sets of bits.
+//! Members and topics are numbered in the order of their ids, so that a set of topics can be a bit set.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;

@@ -178,8 +178,8 @@ impl<T> GroupShard<T> {
         LeaveGroupResponse { members, ..Default::default() }
     }
 
-    /// Finds the member that a LeaveGroup entry names. It may use either protocol, since admin clients also send this
-    /// request.
+    /// Finds the member that a LeaveGroup entry refers to. The member may use either protocol, since admin clients also
+    /// send this request.
     fn find_leaver(&self, name: &Name, id: &Name, instance: Option<&Name>) -> Result<Name, ErrorCode> {
         if !id.is_empty() {
             return self.member(name, id, instance).map(|_| id.clone());

@@ -186,9 +186,9 @@ impl<T> GroupShard<T> {
         self.write_many(changes);
     }
 
-    /// At a failback, removes the members of the share groups that read these partitions. Members that moved to the
-    /// other cluster never left the group here, and a group with members does not follow the source. A member that is
-    /// still here joins again.
+    /// At a failback (a reversal of mirroring), removes the members of the share groups that read these partitions.
+    /// Members that moved to the other cluster never left the group here, and would keep it from following the source.
+    /// A member that is still connected joins again.
     fn remove_former_workers(&mut self, at: &EventContext<'_>, ends: &SortedMap<TopicPartition, Offset>) {
         let fails_back = |one: &&TopicPartition| {
             at.view.mirrored(&one.topic).is_some_and(|of| of.failback.is_some() && of.state.is_read_only())

@@ -1,5 +1,6 @@
 //! DeleteGroups (`GroupMetadataManager.validateDeleteGroup`): deletes a group without members, with its
-//! offsets, including those of open transactions. A suspended group is deleted with its members, which cannot leave.
+//! offsets, including those of open transactions. A group that is suspended after panics is deleted even if it has
+//! members, because they cannot leave during the suspension.
 
 use chronik_types::ErrorCode;
 use chronik_types::Name;

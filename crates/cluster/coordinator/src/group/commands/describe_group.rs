@@ -1,4 +1,4 @@
-//! DescribeGroups (`GroupMetadataManager.describeGroups`): classic groups, simple ones (that only commit) included.
+//! DescribeGroups (`GroupMetadataManager.describeGroups`): describes classic groups, and groups that only have offsets.
 
 use bytes::Bytes;
 use chronik_types::Name;

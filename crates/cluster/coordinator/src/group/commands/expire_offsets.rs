@@ -1,9 +1,9 @@
 //! Expires committed offsets and empty groups (`GroupCoordinatorShard.cleanupGroupMetadata`).
 //!
-//! An offset expires `offsets.retention.minutes` after its classic group became empty, or otherwise after its commit if
-//! no member subscribes to its topic. Nothing expires in a classic group that is rebalancing or whose subscriptions are
-//! unknown, and neither does an offset that an open transaction is about to replace. An empty group is deleted with its
-//! last offset. An offset that a mirror has copied ages only from the time at which its topic became writable.
+//! An offset expires after `offsets.retention.minutes`, unless a member subscribes to its topic or an open transaction
+//! is about to replace it. That time counts from the commit or, in an empty classic group, from when the group became
+//! empty. Nothing expires in a classic group that is rebalancing or has unknown subscriptions. An empty group is
+//! deleted with its last offset. An offset copied by a mirror ages only from when its topic became writable.
 
 use chronik_runtime::panics;
 use chronik_types::Millis;

@@ -56,7 +56,7 @@ impl<T> GroupShard<T> {
                 self.write(&[record]);
             }
         }
-        // A static member that has restarted knows no member id, and takes the place of its former one.
+        // A restarted static member has no member id. Check the group's capacity with its former id, which it replaces.
         let place = match (&request.group_instance_id, self.classic.get(&name)) {
             (Some(instance), Some(group)) if is_unknown => group.statics.get(instance),
             _ => None,

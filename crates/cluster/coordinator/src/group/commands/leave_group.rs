@@ -1,5 +1,5 @@
 //! LeaveGroup (`GroupMetadataManager.classicGroupLeave`): all members of one request cause a single rebalance. An
-//! administrator may name a static member by its instance id alone.
+//! administrator may identify a static member by its instance id alone.
 
 use chronik_types::ErrorCode;
 use chronik_types::Name;

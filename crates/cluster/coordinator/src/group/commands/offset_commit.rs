@@ -1,12 +1,12 @@
 //! OffsetCommit (`OffsetMetadataManager.commitOffset`): from a member in its generation or epoch, or from any client
 //! while the group is empty. Committing keeps a classic member's session alive.
 //!
-//! In a transaction (TxnOffsetCommit) clients need not identify themselves, a rebalance in progress is no error, and a
-//! stale epoch or an epoch for an unknown group is ILLEGAL_GENERATION before v6. The offsets take effect only with the
+//! In a transaction (TxnOffsetCommit), clients need not identify themselves, and may commit during a rebalance. Before
+//! v6, a stale epoch or an epoch for an unknown group gets ILLEGAL_GENERATION. The offsets take effect only with the
 //! transaction's commit marker.
 //!
-//! A commit is one batch. Outside a transaction, one of more than [`ATOMIC_MAX`] partitions may take several, so that a
-//! member can commit however many partitions it has.
+//! A commit is written as one batch. A non-transactional commit of more than [`ATOMIC_MAX`] partitions may be split
+//! into several batches, so that a member can commit however many partitions it has.
 
 use chronik_types::ErrorCode;
 use chronik_wire::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};

@@ -88,7 +88,7 @@ pub(in crate::group) fn check_member_fetch<P: Policy>(
     if member.epoch == request.member_epoch { Ok(()) } else { Err(stale(member)) }
 }
 
-/// Whether the offset was committed for a topic with another id, as far as both are known.
+/// Whether the offset was committed for a topic with another id. False if either id is unknown.
 fn is_for_other_topic(value: &OffsetValue, topic: TopicId) -> bool {
     value.topic_id != TopicId::ZERO && topic != TopicId::ZERO && value.topic_id != topic
 }

@@ -2,7 +2,7 @@
 //!
 //! `PreparingRebalance` waits for everyone to rejoin, at most the longest rebalance timeout; an empty group waits for
 //! more members instead (`group.initial.rebalance.delay.ms`). `CompletingRebalance` waits for the leader's assignment;
-//! a member that does not ask for its own in time is removed. Source: Kafka's `GroupMetadataManager`.
+//! a member that does not send SyncGroup in time is removed. Source: Kafka's `GroupMetadataManager`.
 
 use bytes::Bytes;
 use chronik_types::Name;

@@ -3,7 +3,7 @@
 //!
 //! A heartbeat starts the initialization of subscribed partitions that have no state. If it carries a subscription, its
 //! response is held until that is done, so that a new member gets partitions with its first response. A member that
-//! still has none and can expect some is given a short heartbeat interval.
+//! is still waiting for its first partitions is given a short heartbeat interval.
 
 use std::cell::OnceCell;
 
@@ -27,7 +27,7 @@ use crate::view::EventContext;
 const HOLD_MS: i32 = 1_000;
 /// The member epoch that a leaving member sends.
 const LEAVE_EPOCH: i32 = -1;
-/// The owned partitions of every member: none is exclusive, so none has to be revoked.
+/// Share group members own no partition exclusively, so they report this empty set and never wait for a revocation.
 const NOTHING: &Partitions<TopicId> = &Partitions::new();
 
 /// A decided heartbeat.

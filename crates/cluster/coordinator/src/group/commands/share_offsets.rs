@@ -41,9 +41,9 @@ impl<T> GroupShard<T> {
         token: T,
     ) {
         let name = &request.group_id;
-        // If the group follows a mirror's source, it keeps doing so after this reset, unless a cut-over has moved its
-        // topics here. An operator may declare a queue in both clusters, and this one must still get the source's
-        // progress.
+        // If a mirror copies this group's offsets, it continues after this reset, unless a cut-over has moved the
+        // topics here. An operator may set up the same group in both clusters, and the local group must still get the
+        // source's progress.
         let has_moved =
             |topic: &Name| at.view.mirrored(topic).is_some_and(|of| of.state == MirrorState::Moved);
         let follows =

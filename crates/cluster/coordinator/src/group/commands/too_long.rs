@@ -7,7 +7,7 @@ use crate::group::api::GroupRequest;
 /// The maximum string length, leaving room for the suffix of generated member ids.
 pub(super) const TEXT_BYTES_MAX: usize = i16::MAX as usize - 64;
 
-/// Returns whether a string of the request is too long for a record. Kafka answers `UNKNOWN_SERVER_ERROR` then.
+/// Returns whether the request has a string too long for a record. As in Kafka, it then gets `UNKNOWN_SERVER_ERROR`.
 pub(in crate::group) fn too_long(request: &GroupRequest) -> bool {
     let is_long = |text: &Name| text.len() > TEXT_BYTES_MAX;
     let any = |texts: &[Option<&Name>]| texts.iter().flatten().any(|text| is_long(text));

@@ -1,5 +1,5 @@
-//! Consumer groups (KIP-848) as a policy over [`modern`](super::modern): subscriptions by name or pattern, and
-//! partitions that have one owner each.
+//! Consumer groups (KIP-848), built on [`modern`](super::modern) by implementing [`Policy`]. Members subscribe by topic
+//! name or by pattern, and each partition has at most one owner.
 
 mod patterns;
 mod records;
@@ -30,7 +30,7 @@ pub(in crate::group) struct Consumer {
     pub(in crate::group) patterns: SortedMap<Name, Arc<PatternValue>>,
     /// The topics that the patterns match. Derived from `patterns`.
     matched: TopicCounts,
-    /// Whether an older broker left a record of the group's topics, which the next change of the epoch deletes.
+    /// Whether the group has a partition metadata record, written by an older broker. The next epoch bump deletes it.
     pub(in crate::group) has_partition_metadata: bool,
 }
 

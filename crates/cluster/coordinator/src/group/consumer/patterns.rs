@@ -16,7 +16,7 @@ use crate::view::View;
 
 /// The minimum age of a resolved pattern before a change of topics or ACLs refreshes it.
 const REFRESH_PAUSE_MS: i64 = 10_000;
-/// How many known patterns one heartbeat checks again. The others wait for later heartbeats.
+/// The maximum number of already resolved patterns that one heartbeat refreshes. Later heartbeats refresh the rest.
 const REFRESHES_MAX: usize = 4;
 
 /// Checks that a new pattern is valid, and can be matched against the names of all topics.

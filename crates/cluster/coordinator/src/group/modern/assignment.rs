@@ -1,5 +1,5 @@
 //! Computes a group's target assignment: within the heartbeat if the group is small, and otherwise on another thread
-//! (KIP-1263), so that it holds up no other group of its shard.
+//! (KIP-1263), so that the computation does not block the other groups of the shard.
 //!
 //! A job works on a copy of the group, and its result is written for that copy's epoch. The group may have changed
 //! meanwhile; then its epoch is ahead of the target's, and a later heartbeat starts the next job.
@@ -17,12 +17,12 @@ use crate::view::{EventContext, View};
 
 /// The heartbeat interval of a member that can expect partitions soon.
 pub(in crate::group) const WAITING_INTERVAL_MS: i32 = 500;
-/// The pause after a result that was too large to be written.
+/// The delay before the next job if a job's result was too large to be written.
 const RETRY_MS: i32 = 5000;
 
 /// The target assignment of each member.
 pub(in crate::group) type Targets<P> = SortedMap<Name, Partitions<<P as Policy>::Key>>;
-/// The records of the targets that have changed, each with its member's instance id.
+/// The records of the target assignments that have changed, each with its member's instance id.
 type NewTargets = Vec<(Option<Name>, Change)>;
 type Compute = Box<dyn FnOnce(&dyn View) -> NewTargets + Send>;
 
@@ -143,7 +143,7 @@ impl<T> GroupShard<T> {
             Some(AssignmentJob { group: draft.name.clone(), id: 0, epoch, compute: Box::new(compute) });
     }
 
-    /// Writes the result of a job for the members that are still there.
+    /// Writes the result of a job, omitting the members that have left the group since the job started.
     pub(in crate::group) fn finish_assignment(&mut self, at: &EventContext<'_>, assigned: Assigned) {
         let name = assigned.group.clone();
         if self.assignments.groups.get(&name) != Some(&Progress::Running(assigned.id)) {
@@ -175,7 +175,7 @@ impl<P: Policy> Group<P> {
             if self.members.contains_key(&id) {
                 return Some(change);
             }
-            // A static member that is replaced does not bump the group epoch, so its successor needs this target.
+            // Replacing a static member bumps no epoch and starts no new job, so give its successor this target.
             let (successor, _) = self.static_member(&instance?)?;
             Some(P::change(&name, Record::Target(successor.clone(), target)))
         };
@@ -194,7 +194,7 @@ impl<P: Policy> Draft<'_, P> {
     }
 }
 
-/// Returns the targets that differ from the group's.
+/// Returns the entries of `targets` that differ from the group's current target assignment.
 fn changed<P: Policy>(group: &Group<P>, mut targets: Targets<P>) -> Targets<P> {
     debug_assert!(targets.keys().eq(group.members.keys()), "every member has a target, and nobody else");
     if cfg!(debug_assertions) {

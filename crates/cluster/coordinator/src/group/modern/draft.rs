@@ -1,4 +1,4 @@
-//! A draft of a group. Changes are visible to the rest of the decision immediately, and are written as one batch.
+//! A draft is a working copy of a group. It collects the changes of one request, which are then written as one batch.
 //!
 //! The group is copied only on the first change, so a steady-state heartbeat copies nothing. The copy shares the
 //! members and their targets with the original.
@@ -12,7 +12,7 @@ use crate::group::kind::ModernKind;
 use crate::group::records::{Change, GroupKey};
 use crate::group::state::GroupState;
 
-/// A group and the changes to it.
+/// A group with changes that are already applied to it, but not written yet.
 pub(in crate::group) struct Draft<'a, P: Policy> {
     pub(in crate::group) name: Name,
     group: Cow<'a, Group<P>>,
@@ -46,7 +46,7 @@ impl<'a, P: Policy> Draft<'a, P> {
         self.group.member(id).cloned()
     }
 
-    /// Adds any change, such as the tombstone of the group that this one replaces.
+    /// Adds a change. It may belong to another kind of group, like the tombstone of a classic group being replaced.
     pub(in crate::group) fn push(&mut self, change: Change) {
         if ModernKind::of(&change) == Some(P::KIND) {
             self.group.to_mut().apply(&change);

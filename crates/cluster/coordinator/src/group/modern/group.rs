@@ -27,7 +27,7 @@ pub(in crate::group) enum MemberState {
 }
 
 impl MemberState {
-    /// The state for its number in the records of consumer and share groups.
+    /// Decodes the state from the number that the records of consumer and share groups store.
     pub(in crate::group) fn from_code(code: i8) -> MemberState {
         match code {
             0 => MemberState::Stable,
@@ -59,7 +59,7 @@ pub(in crate::group) struct Member<P: Policy> {
     pub(in crate::group) state: MemberState,
     /// The assigned partitions, each with the epoch in which it was assigned.
     pub(in crate::group) assigned: Epochs<P::Key>,
-    /// The partitions that it must revoke.
+    /// The partitions that the member must revoke.
     pub(in crate::group) pending_revocation: Epochs<P::Key>,
 }
 
@@ -88,7 +88,7 @@ impl<P: Policy> Default for Member<P> {
 }
 
 impl<P: Policy> Member<P> {
-    /// Whether it speaks the classic protocol.
+    /// Whether the member uses the classic protocol.
     pub(in crate::group) fn is_classic(&self) -> bool {
         P::classic_session_ms(&self.metadata).is_some()
     }
@@ -129,11 +129,11 @@ pub(in crate::group) struct Group<P: Policy> {
     pub(in crate::group) epoch: i32,
     /// A hash of the cluster metadata that the assignment depends on; 0 if unknown.
     pub(in crate::group) metadata_hash: i64,
-    /// The rest of the epoch record.
+    /// The fields of the epoch record that are specific to this kind of group.
     pub(in crate::group) extra: P::Extra,
     /// The epoch of the target assignment.
     pub(in crate::group) target_epoch: i32,
-    /// When the target assignment was made, by the wall clock; 0: unknown.
+    /// The wall-clock time at which the target assignment was computed; 0 if unknown.
     pub(in crate::group) target_timestamp: i64,
     /// The target assignment of each member.
     pub(in crate::group) target: SortedMap<Name, Arc<Partitions<P::Key>>>,
@@ -234,7 +234,7 @@ impl<P: Policy> Group<P> {
         }
     }
 
-    /// Whether none of the group's records is left.
+    /// Whether all of the group's records have been deleted.
     pub(in crate::group) fn is_gone(&self) -> bool {
         !self.is_written
             && self.members.is_empty()

@@ -1,5 +1,5 @@
-//! The steps of a heartbeat, in the order in which a policy calls them: start a draft, check the size limit, bump the
-//! group epoch, compute the target assignment, reconcile the member, and write it all as one batch.
+//! The heartbeat steps that consumer, share and streams groups have in common. In order: start a [`Draft`], check the
+//! size limit, bump the group epoch, compute the target assignment, reconcile the member, and write one batch.
 
 use chronik_types::{ErrorCode, Name, SortedMap, SortedSet};
 
@@ -25,8 +25,8 @@ pub(in crate::group) struct StepOutcome<P: Policy> {
 }
 
 impl<T> GroupShard<T> {
-    /// Starts a draft of the group. With `creates`, a missing group starts empty, and a kind that commits offsets
-    /// replaces an empty classic group. Anything else is `GROUP_ID_NOT_FOUND`.
+    /// Starts a draft of the group, or fails with `GROUP_ID_NOT_FOUND` if it is missing or of another kind. With
+    /// `creates`, a missing group is created, and a consumer or streams group may replace an empty classic group.
     pub(in crate::group) fn draft<P: Policy>(
         &self,
         name: &Name,
@@ -46,7 +46,7 @@ impl<T> GroupShard<T> {
         Ok(draft)
     }
 
-    /// Checks that the group has room for the member. A static member takes the place of its `instance`.
+    /// Checks that the group has room for the member. A member that replaces the holder of `instance` needs no room.
     pub(in crate::group) fn check_capacity<P: Policy>(
         &self,
         draft: &Draft<'_, P>,
@@ -70,7 +70,7 @@ impl<T> GroupShard<T> {
         Ok(())
     }
 
-    /// Writes a member's metadata, unless its subscription takes the group beyond [`crate::View::entries_max`] topics.
+    /// Writes a member's metadata. Fails if the group's topic count would grow beyond [`crate::View::entries_max`].
     pub(in crate::group) fn subscribe<P: Policy>(
         at: &EventContext<'_>,
         draft: &mut Draft<'_, P>,
@@ -123,7 +123,7 @@ impl<T> GroupShard<T> {
         })
     }
 
-    /// Writes the result of [`GroupShard::next_epoch`].
+    /// Bumps the group epoch in the draft if [`GroupShard::next_epoch`] finds that necessary.
     pub(in crate::group) fn raise_epoch<P: Policy>(
         &self,
         at: &EventContext<'_>,
@@ -150,8 +150,8 @@ impl<T> GroupShard<T> {
             && (group.target_timestamp == 0 || age_ms < 0 || age_ms >= interval_ms())
     }
 
-    /// Reconciles the member with its target assignment, and ends the draft. `before` is the member as the heartbeat
-    /// found it.
+    /// Reconciles the member with its target assignment, and consumes the draft. `before` is the member's state before
+    /// this heartbeat.
     pub(in crate::group) fn reconcile<P: Policy>(
         &self,
         mut draft: Draft<'_, P>,
@@ -189,7 +189,7 @@ impl<T> GroupShard<T> {
         Ok(StepOutcome { changes: draft.changes, id: id.clone(), before, after, job: draft.job })
     }
 
-    /// Writes the records of a [`StepOutcome`], resets the member's timers, and starts its job.
+    /// Writes the records of a [`StepOutcome`], resets the member's timers, and starts the assignment job, if any.
     pub(in crate::group) fn take_step<P: Policy>(
         &mut self,
         at: &EventContext<'_>,

@@ -13,7 +13,7 @@ pub(in crate::group) const JOIN_EPOCH: i32 = 0;
 /// The member epoch that a static member sends when it leaves temporarily.
 pub(in crate::group) const STATIC_LEAVE_EPOCH: i32 = -2;
 
-/// What a heartbeat says about its sender.
+/// The fields of a heartbeat that describe the member that sent it.
 pub(in crate::group) struct Sender<'a, K> {
     pub(in crate::group) id: &'a Name,
     pub(in crate::group) instance: Option<&'a Name>,
@@ -49,7 +49,7 @@ impl<P: Policy> Draft<'_, P> {
         Ok(self.replace_static(&former, id, member))
     }
 
-    /// Returns the member with this id, which must also be the holder of the instance id if there is one.
+    /// Returns the member with this id. If `instance` is given, the member must currently hold that instance id.
     pub(in crate::group) fn known_member(
         &self,
         id: &Name,
@@ -70,7 +70,7 @@ impl<P: Policy> Draft<'_, P> {
         }
     }
 
-    /// Replaces a static member by its new member id, which keeps the old partitions. The epoch is reset to the join
+    /// Moves a static member and its partitions from the `former` member id to `id`. The epoch is reset to the join
     /// epoch, so that the member is reconciled with the target again.
     pub(in crate::group) fn replace_static(
         &mut self,
@@ -88,8 +88,8 @@ impl<P: Policy> Draft<'_, P> {
     }
 }
 
-/// Accepts the member's epoch, and its previous one if it reports owning only assigned partitions
-/// (`throwIfConsumerGroupMemberEpochIsInvalid`).
+/// Accepts the member's current epoch. Also accepts its previous epoch if all partitions that it reports owning are
+/// still assigned to it (Kafka's `throwIfConsumerGroupMemberEpochIsInvalid`).
 fn check_epoch<P: Policy>(member: &Member<P>, sender: &Sender<'_, P::Key>) -> Result<(), GroupError> {
     let epoch = sender.epoch;
     let is_behind = epoch == member.previous_epoch && has_revoked(sender.owned, member);

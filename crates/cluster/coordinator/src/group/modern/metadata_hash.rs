@@ -1,5 +1,5 @@
 //! A hash of the cluster metadata that a group's assignment depends on (KIP-1101): when it changes, partitions are
-//! assigned again. The same as Kafka's (`Utils.computeGroupHash`: XXH3 of each topic's id, name, partitions and racks,
+//! reassigned. The hash equals Kafka's (`Utils.computeGroupHash`: XXH3 of each topic's id, name, partitions and racks,
 //! with topics sorted by name), so that a group that moves between Kafka and Chronik needs no rebalance.
 
 use chronik_types::PartitionIndex;

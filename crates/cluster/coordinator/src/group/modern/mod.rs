@@ -1,8 +1,8 @@
 //! The machinery of members, epochs and assignments that all groups except classic ones share (Kafka's `ModernGroup`).
 //!
 //! A change of members, subscriptions or topics bumps the group epoch. The assignor then computes a target assignment
-//! for that epoch, and each member's heartbeats reconcile its current assignment with its target. A kind of group is a
-//! [`Policy`]: it names its records and settings, and its heartbeat calls the steps of this module on a [`Draft`].
+//! for that epoch, and each member's heartbeats reconcile its current assignment with its target. Each kind of group
+//! defines its records and settings by implementing [`Policy`], and runs this module's heartbeat steps on a [`Draft`].
 
 mod assignment;
 mod counts;
@@ -62,7 +62,7 @@ pub(in crate::group) trait Policy:
     /// Returns the records that rebuild `self`.
     fn snapshot(&self, group: &Name) -> Vec<Change>;
 
-    /// Returns the record of `self` that `change` is about to overwrite.
+    /// Returns the current record with the same key as `change`, among the records that only this kind has.
     fn overwritten(&self, change: &Change) -> Option<Change> {
         let tombstone = change.tombstone();
         self.snapshot(change.group()).into_iter().find(|record| record.tombstone() == tombstone)
@@ -83,14 +83,14 @@ pub(in crate::group) trait Policy:
         None
     }
 
-    /// Returns a test of whether the group uses a topic's committed offsets, so that they neither expire nor may be
-    /// deleted.
+    /// Returns a predicate for whether the group uses a topic's committed offsets. Offsets that are in use do not
+    /// expire and cannot be deleted.
     fn subscriptions(group: &Group<Self>) -> Subscriptions<'_> {
         let topics = OnceCell::new();
         Box::new(move |topic| topics.get_or_init(|| Self::topics(group)).contains(topic))
     }
 
-    /// The epoch of a new group. Epoch 1 stands for the empty assignment that precedes the first computed one.
+    /// The epoch of a new group. Epoch 1 is reserved for the empty assignment that precedes the first computed one.
     fn first_epoch(_: &Group<Self>) -> i32 {
         2
     }

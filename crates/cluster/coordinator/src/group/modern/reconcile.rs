@@ -9,19 +9,19 @@ use super::{Epochs, Group, Member, MemberState, Partitions, Policy};
 /// The partitions that a member reports owning; `None` if the heartbeat omits them.
 pub(in crate::group) type Owned<'a, K> = Option<&'a Partitions<K>>;
 
-/// A question about a member's partitions under one key, such as a topic.
+/// A predicate on a member and an assignment key, such as a topic id.
 type KeyPredicate<'a, P> = &'a dyn Fn(&Group<P>, &Member<P>, &<P as Policy>::Key) -> bool;
-/// A question about one partition of a member.
+/// A predicate on a member and one partition.
 type PartitionPredicate<'a, P> =
     &'a dyn Fn(&Group<P>, &Member<P>, &<P as Policy>::Key, PartitionIndex) -> bool;
 
-/// What a policy contributes to reconciling one member.
+/// The inputs for reconciling one member that depend on the heartbeat and on the kind of group.
 pub(in crate::group) struct ReconcileInput<'a, P: Policy> {
-    /// What the member says it owns.
+    /// The partitions that the member reports owning.
     pub(in crate::group) owned: Owned<'a, P::Key>,
     /// Whether the member's subscription changed in this heartbeat.
     pub(in crate::group) resubscribed: bool,
-    /// Whether the member still subscribes to the key. It gets nothing else, even if its target is older.
+    /// Whether the member still subscribes to the key. An outdated target may contain other keys, which are skipped.
     pub(in crate::group) is_subscribed: KeyPredicate<'a, P>,
     /// Whether the member must wait for a partition even though no other member owns it exclusively.
     pub(in crate::group) must_wait: PartitionPredicate<'a, P>,
@@ -53,7 +53,7 @@ pub(super) fn reconcile<P: Policy>(
 /// Whether the member reports owning any of these partitions. Without a report, assume that it does.
 ///
 /// A streams member that has missed the response that promoted its standby task still reports the task as a standby.
-/// That counts as owning the task, unless `may_keep` allows the member that lesser role.
+/// That counts as owning the task, unless `may_keep` says that the member may keep it as a standby.
 fn owns_any<P: Policy>(
     owned: Owned<'_, P::Key>,
     partitions: &Epochs<P::Key>,

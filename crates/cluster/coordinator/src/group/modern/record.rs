@@ -76,7 +76,7 @@ impl<P: Policy> Group<P> {
         P::change(name, restoring)
     }
 
-    /// Returns the records that compaction would leave of the group.
+    /// Returns the group's records as they would be after log compaction.
     pub(in crate::group) fn snapshot(&self, name: &Name) -> Vec<Change> {
         let members = self.members.iter();
         let mut records: Vec<Record<P>> = members

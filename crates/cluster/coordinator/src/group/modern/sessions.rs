@@ -1,5 +1,5 @@
-//! Members' sessions and revocation deadlines, and the removal of members that leave or miss them. A static member that
-//! leaves temporarily keeps its assignment until its session expires.
+//! Tracks members' session and revocation deadlines, and removes the members that leave or time out. A static member
+//! that leaves temporarily keeps its assignment until its session expires.
 
 use chronik_types::Name;
 
@@ -12,7 +12,7 @@ use crate::group::limits::MEMBER_RECORDS;
 use crate::group::shard::Timer;
 use crate::view::EventContext;
 
-/// The size of a member's tombstone without its two ids.
+/// The size of a member's tombstone record, excluding the group id and the member id.
 const TOMBSTONE_OVERHEAD: usize = 32;
 
 impl<T> GroupShard<T> {

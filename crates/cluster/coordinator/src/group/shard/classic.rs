@@ -1,7 +1,7 @@
 //! The in-memory state of a classic group (`ClassicGroup`): its generation, members and parked requests.
 //!
-//! Only a completed generation with its assignments, or an empty group, is written to the log; the rest is rebuilt from
-//! that on load. The decisions are made in `commands`, not here.
+//! The group is written to the log only when a generation has its assignments, or when the group becomes empty. On
+//! load, the state is rebuilt from that record. Requests are handled in `commands`.
 
 use bytes::Bytes;
 use chronik_types::{ErrorCode, Millis};
@@ -46,7 +46,7 @@ pub(in crate::group) struct ClassicMember<T> {
     pub(in crate::group) session_timeout_ms: i32,
     pub(in crate::group) protocols: Vec<JoinGroupRequestProtocol>,
     pub(in crate::group) assignment: Bytes,
-    /// Whether the member has yet to be part of a generation.
+    /// Whether the member has never been part of a generation.
     pub(in crate::group) is_new: bool,
     /// The member's parked JoinGroup request.
     pub(in crate::group) joining: Option<T>,
@@ -79,7 +79,7 @@ pub(in crate::group) struct ClassicGroup<T> {
     pub(in crate::group) pending_joins: SortedSet<Name>,
     /// Members of the generation that have not asked for their assignment.
     pub(in crate::group) pending_syncs: SortedSet<Name>,
-    /// A new member has joined since the initial delay began.
+    /// Whether a new member has joined during the current wait of the initial rebalance delay.
     pub(in crate::group) new_member_added: bool,
     /// The topics that the members subscribe to; `None` if that cannot be known.
     pub(in crate::group) topics: Option<SortedSet<Name>>,
@@ -265,7 +265,7 @@ impl<T> ClassicGroup<T> {
         votes.iter().find(|(count, _)| *count == most).map(|(_, name)| (*name).clone())
     }
 
-    /// What the members subscribe to, if they are consumers whose metadata can be read.
+    /// Returns the topics that the members subscribe to; `None` unless all are consumers with parsable metadata.
     pub(in crate::group) fn subscribed_topics(&self) -> Option<SortedSet<Name>> {
         if !self.has_consumer_protocol() {
             return None;
@@ -281,7 +281,7 @@ impl<T> ClassicGroup<T> {
         Some(topics)
     }
 
-    /// Whether offsets of the topic are in use; consumers whose metadata cannot be read may use any.
+    /// Whether the topic's offsets are in use. If a consumer's subscription is unknown, every topic counts as in use.
     pub(in crate::group) fn is_subscribed_to(&self, topic: &str) -> bool {
         self.topics.as_ref().map_or(self.has_consumer_protocol(), |topics| topics.contains(topic))
     }
@@ -304,7 +304,7 @@ impl<T> ClassicGroup<T> {
         self.pending_joins.is_empty() && self.members.values().all(|member| member.joining.is_some())
     }
 
-    /// Makes sure that the leader is a member that has joined; `false` if none has.
+    /// If the leader has not rejoined, elects a member that has. Returns `false` if no member has rejoined.
     pub(in crate::group) fn elect_joined_leader(&mut self) -> bool {
         let Some(leader) = &self.leader else { return false };
         if self.members.get(leader).is_some_and(|member| member.joining.is_some()) {
@@ -317,7 +317,7 @@ impl<T> ClassicGroup<T> {
     }
 
     /// Starts the next generation and selects its protocol. The group becomes `CompletingRebalance`, or `Empty` if it
-    /// has no members. Subscriptions that exceed `batch_bytes_max`, and so can never be stored, are not read.
+    /// has no members. Subscriptions that total more than `batch_bytes_max` cannot be stored, so they are not parsed.
     pub(in crate::group) fn begin_generation(&mut self, now: Millis, batch_bytes_max: usize) {
         // On overflow, restart at 0 instead of going negative.
         self.generation = self.generation.wrapping_add(1).max(0);
@@ -359,7 +359,7 @@ impl<T> ClassicGroup<T> {
         }
     }
 
-    /// All waiting requests.
+    /// Returns the callers of all parked JoinGroup and SyncGroup requests.
     pub(in crate::group) fn into_waiting_callers(self) -> impl Iterator<Item = T> {
         self.members.into_values().flat_map(|member| member.joining.into_iter().chain(member.syncing))
     }

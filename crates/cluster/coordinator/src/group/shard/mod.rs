@@ -1,8 +1,8 @@
 //! The group shard on a partition's leader: the replicated state, plus the state that exists only in memory.
 //!
-//! Each caller provides a token. Every reply goes through the [`Ledger`], so it waits until all state that it may have
-//! read is committed. A member that waits for a rebalance has its token parked in its group, and is answered through
-//! the ledger when the wait ends. So every token comes back exactly once: from [`Ledger::ready`],
+//! Each request comes with a token that identifies its caller. The [`Ledger`] holds every reply back until the state
+//! that it is based on is committed. While a member waits for a rebalance, its token is parked in its group, and the
+//! reply enters the ledger when the wait ends. Every token is returned exactly once: by [`Ledger::ready`],
 //! [`GroupShard::refused`] or [`GroupShard::resign`].
 
 mod classic;
@@ -38,9 +38,9 @@ use crate::view::EventContext;
 
 /// The size of a record batch header.
 pub(super) const BATCH_OVERHEAD: usize = 61;
-/// About how many members, partitions or offsets one tick may visit. Further timers wait until requests have had a turn.
+/// About how many members, partitions or offsets one tick may visit. Further timers wait, so that requests can run.
 pub(super) const TICK_WORK_MAX: usize = 4000;
-/// The work that each timer counts for against [`TICK_WORK_MAX`], besides what it visits.
+/// The fixed cost of firing one timer, in the units of [`TICK_WORK_MAX`].
 pub(super) const TIMER_WORK: usize = 16;
 
 /// The state of a group's initial rebalance delay: the current wait, and how much longer it may be extended.
@@ -255,7 +255,7 @@ impl<T> GroupShard<T> {
             GroupRequest::UpdateDescription(request) => {
                 GroupReply::UpdateDescription(self.update_description(&request))
             }
-            // This is a retried marker, and the producer's next transaction has written since.
+            // Reject a retried marker if the producer's next transaction has already written offsets.
             GroupRequest::EndTransaction(ending)
                 if ending.raises_epoch && self.ledger.machine().has_transaction(ending.producer) =>
             {
@@ -300,13 +300,13 @@ impl<T> GroupShard<T> {
         }
     }
 
-    /// Postpones all timers by `ms`, the time for which heartbeats could not be handled, so that it counts against no
-    /// member.
+    /// Postpones all timers by `ms`, the time for which heartbeats could not be handled, so that no member times out
+    /// because of the stall.
     pub fn writes_were_blocked(&mut self, ms: i64) {
         self.timers.delay(ms);
     }
 
-    /// When [`GroupShard::tick`] has something to do, on the monotonic clock; a time that is past means now.
+    /// Returns when [`GroupShard::tick`] is next due, on the monotonic clock. A time in the past means immediately.
     pub fn next_deadline(&self) -> Option<Millis> {
         if self.topic_deletions.is_empty() { self.timers.next() } else { Some(Millis(0)) }
     }
@@ -316,7 +316,7 @@ impl<T> GroupShard<T> {
         &mut self.ledger
     }
 
-    /// Rolls back the decisions since the last append, which the log refused. The affected groups are reloaded from
+    /// Rolls back the unappended changes after the log has refused an append. The affected groups are reloaded from
     /// their records, as after a coordinator change; other groups are untouched. Returns the callers whose requests
     /// failed.
     #[must_use = "each token is a waiting caller"]
@@ -339,7 +339,7 @@ impl<T> GroupShard<T> {
         callers
     }
 
-    /// Leadership is lost: every token comes back, to be answered NOT_COORDINATOR.
+    /// Shuts the shard down after a loss of leadership. Returns all waiting callers, which get NOT_COORDINATOR.
     #[must_use = "each token is a waiting caller"]
     pub fn resign(self) -> Vec<T> {
         let waiting = self.classic.into_values().flat_map(ClassicGroup::into_waiting_callers);

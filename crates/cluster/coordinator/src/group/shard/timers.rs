@@ -10,15 +10,15 @@ pub(in crate::group) enum Timer {
     Session(Name, Name),
     /// The end of a classic group's join phase.
     Join(Name),
-    /// The end of the time that a classic group's members have to ask for their assignment.
+    /// The deadline for the members of a classic group to send SyncGroup.
     Sync(Name),
     /// The session of a member of a consumer, share or streams group.
     MemberSession(Name, Name),
     /// The deadline for a member of a consumer or streams group to revoke partitions.
     MemberRevocation(Name, Name),
-    /// The time that a classic member of a consumer group has to join or sync again.
+    /// The deadline for a classic member of a consumer group to send its next JoinGroup or SyncGroup.
     ConsumerRejoin(Name, Name),
-    /// The end of the time that a share group's heartbeats wait for its initialization.
+    /// The deadline for answering the heartbeats that wait for a share group's partitions to be initialized.
     ShareHold(Name),
     /// The next check for expired offsets.
     Expiry,
@@ -87,7 +87,7 @@ impl Timers {
         self.order.first().map(|(deadline, _)| *deadline)
     }
 
-    /// Returns the members of a group, other than a classic one, whose sessions are over.
+    /// Returns the members of the consumer, share or streams group `of` whose sessions have expired.
     pub(in crate::group) fn ended_sessions(&self, of: &Name, clock: Millis) -> impl Iterator<Item = &Name> {
         let timers = self.deadlines.range(Timer::MemberSession(of.clone(), Name::default())..);
         let sessions = timers.map_while(move |(timer, deadline)| match timer {

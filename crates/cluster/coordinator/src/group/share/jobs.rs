@@ -1,10 +1,10 @@
 //! The work that a share group needs from the share coordinator. The shard decides a [`ShareJob`] and records its
 //! intent; once that is committed, the broker carries the job out and sends it back with each partition's result.
 //!
-//! A group runs one job at a time, and each job that writes state has a group epoch of its own as its state epoch. So
-//! the share coordinator fences the late requests of an earlier job, also those of a previous group coordinator. Only
-//! a deletion has no epoch in the protocol. Jobs are not durable: after a coordinator change, the next heartbeat or the
-//! client's retry starts a new one.
+//! A group runs one job at a time. Each job that writes state uses a new group epoch as its state epoch, so the share
+//! coordinator fences late requests of earlier jobs, even from a previous group coordinator. Deletions cannot be
+//! fenced, because their request has no epoch. Jobs are not durable: after a coordinator change, the next heartbeat or
+//! the client's retry starts a new one.
 
 use chronik_types::{Millis, Name, Offset, PartitionIndex, SortedMap, SortedSet, TopicId};
 use chronik_wire::messages::{AlterShareGroupOffsetsResponse, DeleteShareGroupOffsetsResponse};
@@ -30,7 +30,7 @@ pub(in crate::group) enum ShareRequester {
 /// The in-memory state of a shard's share groups.
 pub(in crate::group) struct ShareJobs<T> {
     last_id: u64,
-    /// The jobs that start once the log is committed up to an offset.
+    /// The jobs that have not started, each with the offset up to which the log must be committed first.
     waiting: Vec<(Offset, ShareJob)>,
     /// The id of each group's job, and the admin request that waits for it.
     running: SortedMap<Name, (u64, Option<(T, ShareRequester)>)>,
@@ -65,8 +65,8 @@ impl<T> ShareJobs<T> {
         self.running.get(group).is_some_and(|(_, requester)| requester.is_some())
     }
 
-    /// Returns the earliest time at which a heartbeat may start the next initialization. `None` unless one has ended
-    /// and no heartbeat has checked the partitions since.
+    /// After an initialization has ended, returns the earliest time at which a heartbeat may start the next one.
+    /// Returns `None` once a heartbeat has checked the partitions again.
     pub(in crate::group) fn recheck_from(&self, group: &str) -> Option<Millis> {
         self.recheck.get(group).map(|recheck| recheck.from)
     }
@@ -143,7 +143,7 @@ impl<T> GroupShard<T> {
         ready
     }
 
-    /// Records a job's results and answers the requests that waited for it. A job that comes back twice is ignored.
+    /// Records a job's results and answers the requests that waited for it. Ignores a job that is no longer running.
     pub(in crate::group) fn finish_job(&mut self, at: &EventContext<'_>, job: &ShareJob) {
         let name = &job.group;
         if self.shares.running.get(name).is_some_and(|(id, _)| *id == job.id) {

@@ -1,6 +1,6 @@
-//! Share groups (KIP-932) as a policy over [`modern`](super::modern). A partition may have several members, so nothing
-//! is revoked or waited for. Instead of committed offsets, a group has state in the share coordinator, and a partition
-//! is assigned only after that state is initialized.
+//! Share groups (KIP-932), built on [`modern`](super::modern) by implementing [`Policy`]. Several members may read the
+//! same partition, so no member waits for a revocation. Instead of committed offsets, a group has state in the share
+//! coordinator, and a partition is assigned only after that state is initialized.
 
 mod jobs;
 mod partitions;

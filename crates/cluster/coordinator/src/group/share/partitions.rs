@@ -1,8 +1,8 @@
 //! The partitions for which the share coordinator has, or may have, a group's state.
 //!
 //! A partition is recorded as initializing before its state is written, and a topic as deleting before its state is
-//! deleted. So whatever is interrupted, no state exists that the group does not know of, and none is missing for an
-//! initialized partition.
+//! deleted. So even after an interruption, the group knows of all state that exists, and every initialized partition
+//! has its state.
 
 use chronik_types::{Name, PartitionIndex, SortedMap, SortedSet, TopicId};
 
@@ -70,7 +70,7 @@ impl SharePartitions {
         self.initialized.get(&topic).into_iter().flat_map(|(_, partitions)| partitions).copied()
     }
 
-    /// Whether the group has state for an earlier topic of this name, whose deletion it has not been told of yet.
+    /// Whether the group still has state for a deleted topic that had the same name and a different id.
     pub(in crate::group) fn had_other(&self, topic: &TopicView) -> bool {
         self.initialized.iter().any(|(id, (name, _))| *name == topic.name && *id != topic.id)
     }

@@ -38,7 +38,7 @@ impl GroupState {
         }
     }
 
-    /// Changes a group, which a value creates and the last tombstone removes.
+    /// Applies a change to a non-classic group. Creates the group if needed, and removes it with its last record.
     fn apply_modern<P: Policy>(&mut self, change: &Change) {
         let groups = P::groups_mut(self);
         let group = entry(groups, change.group());
@@ -64,7 +64,7 @@ impl GroupState {
         }
     }
 
-    /// Returns the changes that rebuild this state from an empty one: those that compaction would leave of its log.
+    /// Returns the changes that rebuild this state from scratch. They equal the log after full compaction.
     pub fn snapshot(&self) -> Vec<Change> {
         let mut changes = Vec::new();
         for (group, value) in &self.classic {

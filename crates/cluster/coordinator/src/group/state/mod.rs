@@ -37,7 +37,7 @@ pub struct GroupState {
     /// The offsets of deleted topics that can be undeleted. Their groups do not see them until an undelete restores
     /// them.
     pub(super) kept: SortedMap<OffsetKey, OffsetValue>,
-    /// The generation of each classic group that was written last.
+    /// The latest record of each classic group.
     pub(super) classic: SortedMap<Name, GroupValue>,
     /// The consumer groups.
     pub(super) consumer: SortedMap<Name, ConsumerGroup>,
@@ -58,7 +58,7 @@ impl GroupState {
         self.offsets.iter()
     }
 
-    /// The offsets in the topic that has or had this id and name, by group and partition.
+    /// Returns all groups' committed offsets for the topic with this id and name, even if it has been deleted.
     pub fn offsets_in(
         &self,
         id: TopicId,
@@ -81,7 +81,7 @@ impl GroupState {
         })
     }
 
-    /// The generation of a classic group that was written last.
+    /// Returns the latest record of a classic group.
     pub fn classic(&self, group: &str) -> Option<&GroupValue> {
         self.classic.get(group)
     }

@@ -57,7 +57,7 @@ impl<T> GroupShard<T> {
     }
 }
 
-/// Describes the topology in sorted order, with the derived partition counts once all topics are in order.
+/// Describes the topology, with all lists sorted. Reports the derived partition counts if the layout is ready.
 fn topology(value: &TopologyValue, layout: Option<&Layout>) -> Topology {
     let counts = layout.filter(|layout| layout.is_ready()).map(|layout| &layout.internal);
     let info = |topic: &InternalTopic| TopicInfo {

@@ -1,8 +1,8 @@
 //! StreamsGroupTopologyDescriptionUpdate (93, KIP-1331): the graph of an application's processors, for tools to show.
 //!
-//! Kafka needs a plugin to keep it. Here it is a field of the topology's record that Kafka ignores, so it survives a
-//! coordinator change and is deleted with the group. Heartbeats ask for it while there is none, and when a member
-//! joins, because new code may have other processors for the same topics.
+//! Kafka needs a plugin to store this description. Chronik stores it in the topology record, in a field that Kafka
+//! ignores, so it survives a coordinator change and is deleted with the group. Heartbeat responses ask for it while it
+//! is missing, and when a member joins, because new code may have different processors for the same topics.
 
 use bytes::Bytes;
 use chronik_types::ErrorCode;
@@ -21,7 +21,7 @@ use crate::view::EventContext;
 
 /// The maximum size of an encoded description. A description of a thousand processors has about 100 kB.
 const BYTES_MAX: usize = 512 * 1024;
-/// The least time between two requests for a group's description.
+/// The minimum interval at which the coordinator asks a group for its description.
 const ASK_INTERVAL_MS: i64 = 30_000;
 
 const SOURCE: i8 = 1;
@@ -37,7 +37,7 @@ impl<T> GroupShard<T> {
         updated
     }
 
-    /// Returns the topology's new record, unless it has this description already.
+    /// Returns the topology record with the new description, or `None` if the description is unchanged.
     fn description_change(&self, request: &Update) -> Result<Option<Change>, GroupError> {
         GroupError::check_filled(&[
             ("MemberId", Some(&request.member_id)),
@@ -114,11 +114,11 @@ fn encode(description: &TopologyDescription) -> Bytes {
     let mut to = Writer::of_record();
     to.set_version(0, true);
     description.write(&mut to);
-    // The writer's buffer may be much larger than its content, and this stays in memory.
+    // Copy the bytes, because they stay in memory and the writer's buffer may be much larger than its content.
     Bytes::copy_from_slice(&to.into_record())
 }
 
-/// Decodes a stored description. Version 1 of StreamsGroupDescribe encodes it as version 0 of the update does.
+/// Decodes a stored description. Its encoding is the same in the update request v0 and in StreamsGroupDescribe v1.
 pub(super) fn decode(stored: &Bytes) -> Option<described::TopologyDescription> {
     let mut from = Reader::of_record(stored.clone());
     from.set_version(1, true);

@@ -1,7 +1,7 @@
-//! Which instance has which partitions, for routing interactive queries (`application.server`).
+//! Lists the partitions of each application instance, for routing interactive queries (`application.server`).
 //!
-//! A member gets the list whenever the epoch that it sends is not the list's. The epoch is a hash of the list, so it
-//! needs no record and means the same at every coordinator.
+//! A member gets the list whenever the endpoint epoch in its heartbeat differs from the list's epoch. The epoch is a
+//! hash of the list, so it needs no record and stays valid after a coordinator change.
 
 use std::hash::{Hash, Hasher};
 

@@ -2,7 +2,7 @@
 //! topology, reports its tasks and their offsets, and receives its epoch, its tasks and the group's statuses.
 //!
 //! The first member's topology becomes the group's, and cannot be changed. While a topic is missing or has the wrong
-//! number of partitions, the target assignment is empty. The reply names the internal topics that the broker must
+//! number of partitions, the target assignment is empty. The reply lists the internal topics that the broker must
 //! create.
 
 use std::cell::OnceCell;
@@ -31,7 +31,7 @@ use crate::view::EventContext;
 /// The most internal topics that one heartbeat creates. Later heartbeats create the rest.
 const CREATED_AT_ONCE_MAX: usize = 200;
 
-/// A heartbeat with what is derived from it once.
+/// A heartbeat request, with the tasks that it reports and the group's effective configuration.
 struct Beat<'a> {
     request: &'a StreamsHeartbeat,
     owned: Owned<'a, TaskKey>,
@@ -68,12 +68,12 @@ impl<T> GroupShard<T> {
         reply
     }
 
-    /// Puts a group's in-memory state back, unless it has no members.
+    /// Stores a group's in-memory state in the shard again, or drops it if the group has no members.
     fn keep_live(&mut self, name: &Name, mut live: Live) {
         let Some(group) = self.state().streams.get(name).filter(|group| !group.members.is_empty()) else {
             return;
         };
-        // Static members stay in the group when they shut down, and their successors must be able to start.
+        // Static members stay in the group after they shut down. Once all have, clear the request so they can restart.
         if live.shutdown_by.is_some()
             && group.members.values().all(|member| member.epoch == STATIC_LEAVE_EPOCH)
         {
@@ -197,7 +197,7 @@ impl<T> GroupShard<T> {
             let size = input.size(draft.group().members.len());
             self.assign_target(at, &mut draft, size, move |group, _| assign(group, &input));
         } else if draft.group().target_epoch == 0 {
-            // A member with epoch 0 would look as if it were still joining.
+            // Give the empty assignment epoch 1: a member with epoch 0 would look as if it were still joining.
             draft.set_target_epoch(1, 0);
         }
         let siblings = OnceCell::new();
@@ -218,7 +218,7 @@ impl<T> GroupShard<T> {
         self.reconcile(draft, id, before, &input).inspect_err(|_| _ = live.reported.remove(id))
     }
 
-    /// Stores the topology of the group's first member, and checks that of each later one against it.
+    /// Stores the topology that the group's first member sends, and checks the topologies of later members against it.
     fn agree_on_topology(
         &self,
         draft: &mut Draft<'_, Streams>,
@@ -365,7 +365,7 @@ fn statuses(beat: &Beat<'_>, group: &StreamsGroup, member: &StreamsMember, live:
     all
 }
 
-/// Tells a member that stays in the group if the application is to shut down.
+/// Adds the `ShutdownApplication` status to the reply if a shutdown was requested and this member is not leaving.
 fn with_shutdown(mut reply: StreamsHeartbeatReply, live: &Live) -> StreamsHeartbeatReply {
     if reply.response.member_epoch > JOIN_EPOCH
         && let Some(by) = &live.shutdown_by

@@ -1,9 +1,9 @@
 //! Derives from a topology and the cluster's topics how many tasks each subtopology has, and how many partitions each
 //! internal topic needs (Kafka's `InternalTopicManager`).
 //!
-//! A subtopology has one task for each partition of its largest input. A repartition topic without a fixed count gets
-//! that of the subtopology that writes it, or of the topics that it is joined with. A changelog has one partition for
-//! each task. The counts must equal Kafka's, or each would refuse the topics that the other has created.
+//! A subtopology has one task per partition of its largest input. A repartition topic without a fixed partition count
+//! takes the count from the subtopology that writes it, or from the topics that it is joined with. A changelog has one
+//! partition per task. The counts must equal Kafka's, so that Chronik and Kafka accept each other's internal topics.
 
 use chronik_types::java::sort_as_hash_map;
 use chronik_types::{Name, SortedMap, SortedSet};
@@ -116,18 +116,18 @@ fn fixed_counts(topology: &TopologyValue) -> Counts {
     topics.filter_map(|topic| Some((topic.name.clone(), fixed_count(topic)?))).collect()
 }
 
-/// The subtopologies in the order in which Kafka visits them. It decides the counts if a topic has several writers, or
-/// if a writer reads both source and repartition topics.
+/// Returns the subtopologies in the order in which Kafka visits them. The order affects the partition counts if a topic
+/// has several writers, or if a writer reads both source and repartition topics.
 fn in_kafkas_order(topology: &TopologyValue) -> Vec<&Subtopology> {
     let mut all: Vec<&Subtopology> = topology.subtopologies.iter().collect();
     sort_as_hash_map(&mut all, |of| &of.id);
     all
 }
 
-/// Returns the partition counts of the repartition topics before copartitioning, except those that no source reaches.
+/// Returns the partition counts of the repartition topics before copartitioning. Omits topics with no derivable count.
 ///
 /// Subtopologies are visited in rounds. As soon as the count of any of its inputs is known, a subtopology passes the
-/// largest known one on to those of its sinks that have none.
+/// largest known count on to each of its sink topics that has no count yet.
 pub(super) fn repartition_counts(topology: &TopologyValue, source: impl Fn(&Name) -> usize) -> Counts {
     let all = in_kafkas_order(topology);
     let mut counts = fixed_counts(topology);

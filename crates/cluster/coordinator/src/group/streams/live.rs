@@ -1,5 +1,5 @@
-//! What the coordinator knows about a streams group only in memory. It exists while the group has members, and their
-//! heartbeats fill it again after a coordinator change.
+//! The state of a streams group that is kept only in memory. It exists while the group has members, and is rebuilt from
+//! their heartbeats after a coordinator change.
 
 use std::sync::Arc;
 
@@ -48,7 +48,7 @@ impl Live {
         }
     }
 
-    /// Keeps the offsets that a member has reported; `None` leaves the earlier ones.
+    /// Stores the offsets that a member has reported. `None` keeps the previous report.
     pub(super) fn report(
         &mut self,
         id: &Name,
@@ -63,7 +63,7 @@ impl Live {
         }
     }
 
-    /// Drops what a change of the group has made obsolete.
+    /// Drops the cached endpoints, and the reported offsets of members that have left.
     pub(super) fn group_changed(&mut self, group: &StreamsGroup) {
         self.endpoints = None;
         self.reported.retain(|id, _| group.members.contains_key(id));

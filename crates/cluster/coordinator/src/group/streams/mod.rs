@@ -1,4 +1,4 @@
-//! Streams groups (KIP-1071) as a policy over [`modern`](super::modern). Members are the threads of a Kafka Streams
+//! Streams groups (KIP-1071), built on [`modern`](super::modern). Members are the threads of a Kafka Streams
 //! application. They share one topology, from which the coordinator derives tasks and internal topics.
 //!
 //! A task is active in at most one member, and a process has at most one replica of it, active or standby.
@@ -42,8 +42,8 @@ pub(in crate::group) enum Role {
     Active,
     /// The member keeps a copy of the task's state.
     Standby,
-    /// The member restores the task's state before it takes the task over. Never assigned here, but part of the
-    /// protocol.
+    /// The member restores the task's state before it takes the task over. The protocol has this role, but Chronik's
+    /// assignor never uses it.
     Warmup,
 }
 
@@ -74,7 +74,7 @@ impl Policy for Streams {
     const KIND: ModernKind = ModernKind::Streams;
     type Metadata = StreamsMemberValue;
     type Key = TaskKey;
-    /// The epoch record, with 0 for the epoch and the hash.
+    /// The whole epoch record. Its epoch and metadata hash are 0, because the group stores them separately.
     type Extra = StreamsEpochValue;
 
     fn groups(state: &GroupState) -> &SortedMap<Name, StreamsGroup> {

@@ -11,7 +11,7 @@ use crate::group::api::{GroupError, StreamsHeartbeat};
 use crate::group::modern::{JOIN_EPOCH, Partitions, STATIC_LEAVE_EPOCH};
 use crate::group::records::{ClientTag, Endpoint, StreamsMemberValue};
 
-/// How many of a member's task offsets are kept. They only guide the assignor, so the others are dropped.
+/// The maximum number of task offsets kept per member. They are only hints for the assignor, so the rest is dropped.
 const TASK_OFFSETS_MAX: usize = 10_000;
 /// The most client tags of a member. Kafka Streams itself allows five rack tags.
 const CLIENT_TAGS_MAX: usize = 1000;
@@ -70,7 +70,8 @@ pub(super) fn owned_tasks(request: &StreamsHeartbeat) -> Option<Partitions<TaskK
     Some(owned)
 }
 
-/// Refuses tasks that the topology does not have. A member may still own some after a source topic was replaced.
+/// Refuses reported tasks that the topology does not have. A task beyond the task count is accepted if it was assigned
+/// to the member, which can happen when a source topic is replaced by a smaller one.
 pub(super) fn check_tasks(
     owned: &Partitions<TaskKey>,
     member: &StreamsMember,

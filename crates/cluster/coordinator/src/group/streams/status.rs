@@ -24,7 +24,7 @@ pub enum StreamsStatus {
 }
 
 impl StreamsStatus {
-    /// Creates the status. The detail may quote a client, so it is cut to the length that a string can have.
+    /// Creates the status. The detail may contain client input, so it is truncated to the protocol's string limit.
     pub fn with(self, detail: impl AsRef<str>) -> Status {
         let detail = detail.as_ref();
         Status {

@@ -13,7 +13,7 @@ use super::{Live, Role, StreamsGroup, TaskKey};
 use crate::group::modern::Partitions;
 use crate::group::records::{KeyValue, StreamsMemberValue};
 
-/// Returns the settings that the assignment depends on, as the epoch record has them.
+/// Returns the settings that the assignment depends on, in the form in which the epoch record stores them.
 pub(super) fn assignment_configs(config: &StreamsGroupConfig) -> Vec<KeyValue> {
     let entry = |key: &str, value: String| KeyValue { key: key.into(), value: value.into() };
     let mut configs = vec![entry("num.standby.replicas", config.standby_replicas.to_string())];
@@ -41,7 +41,7 @@ impl Input {
         Input { layout: Arc::clone(&live.layout), offsets: offsets.collect(), config: config.clone() }
     }
 
-    /// Returns the number of tasks, tags and reported offsets that an assignment for so many members works on.
+    /// Estimates the work of an assignment for `members` members from the number of tasks, tags and reported offsets.
     pub(super) fn size(&self, members: usize) -> usize {
         let tasks: usize = self.layout.tasks.values().map(|set| set.count).sum();
         let offsets: usize = self.offsets.values().map(|offsets| offsets.len()).sum();

@@ -1,8 +1,8 @@
 //! A streams group's topology as the coordinator knows it: for each subtopology, the topics that it reads, those that
 //! it repartitions into, and the changelogs of its state.
 //!
-//! A topology from a client is checked before it is stored, so that Kafka can load every record that is written here.
-//! One from the log is taken as it is.
+//! A topology from a client is validated before it is stored, so that Kafka can load every record that Chronik writes.
+//! A topology that is read from the log is not validated.
 
 use chronik_types::{ErrorCode, Name, SortedMap, SortedSet};
 use chronik_wire::messages::streams_group_heartbeat_request as wire;
@@ -39,7 +39,7 @@ impl Topology {
         self.readers.keys().chain(changelogs.map(|topic| &topic.name)).cloned().collect()
     }
 
-    /// Whether `other` has the same epoch and the same subtopologies. The order of no list matters.
+    /// Whether `other` has the same epoch and the same subtopologies, ignoring the order of all lists.
     pub(super) fn is_same(&self, other: &TopologyValue) -> bool {
         fn by_id(value: &TopologyValue) -> SortedMap<&Name, impl PartialEq> {
             value.subtopologies.iter().map(|of| (&of.id, unordered(of))).collect()
@@ -48,7 +48,7 @@ impl Topology {
     }
 }
 
-/// Returns what a subtopology means: its lists as sets, and its copartition groups by name instead of by index.
+/// Normalizes a subtopology for comparison: lists become sets, and copartition groups use topic names, not indexes.
 fn unordered(of: &Subtopology) -> impl PartialEq {
     let names = [&of.source_topics, &of.source_topic_regex, &of.repartition_sink_topics]
         .map(|names| names.iter().collect::<SortedSet<_>>());
@@ -85,7 +85,7 @@ pub(super) fn from_request(topology: &wire::Topology) -> Result<TopologyValue, G
 const SUBTOPOLOGIES_MAX: usize = 2_000;
 const ID_BYTES_MAX: usize = 64;
 
-/// Checks that some set of topics could serve the topology.
+/// Checks that the topology is valid in itself, regardless of which topics exist.
 pub(super) fn check(value: &TopologyValue) -> Result<(), String> {
     if value.epoch < 0 {
         return Err("The epoch of the topology is negative.".to_owned());

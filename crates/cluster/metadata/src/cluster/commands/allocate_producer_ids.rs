@@ -1,6 +1,6 @@
 //! AllocateProducerIds (67): a broker gets a block of producer ids to hand out (KIP-730).
 //!
-//! The record names the first id of the *next* block, so no id is ever given twice. No block begins below
+//! The record stores the first id of the *next* block, so no id is ever allocated twice. No block begins below
 //! [`chronik_config::stored::ProducerIdMin`].
 
 use chronik_config::TransactionConfig;

@@ -3,7 +3,7 @@
 //! Each resource's changes succeed or fail together, independently of other resources. An unchanged value writes no
 //! record. While eligible leader replicas (ELR) are enabled, `min.insync.replicas` cannot be set per broker or removed
 //! from the cluster defaults. Changing it clears the ELR, because eligibility was decided with the old value. A
-//! partition that cannot commit with the new one still knows which replicas were last in sync.
+//! partition that cannot commit under the new value keeps a list of the replicas that were last in sync.
 
 use chronik_config::{
     AlterOp, Altered, ConfigError, Resource, ShareConfig, ShareGroupConfig, TopicChange, alter, check_change,
@@ -217,7 +217,7 @@ pub(crate) fn keep_last_in_sync(context: &Context<'_>, changes: &mut Vec<Change>
     changes.iter().filter(|change| cleared_topic(change).is_none()).for_each(|change| state.apply(change));
     let after = Context { state: &state, ..*context };
     let topic_rules = TopicRules::open(&after);
-    // An empty name stands for all topics.
+    // An empty name means all topics.
     for topic in state.topics().filter(|it| cleared.contains("") || cleared.contains(&it.name)) {
         for (index, partition) in topic.partitions.iter().filter(|(_, it)| it.has_eligibility()) {
             let rules = topic_rules.of(topic, partition);

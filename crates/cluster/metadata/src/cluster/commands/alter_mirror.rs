@@ -113,7 +113,7 @@ pub(super) fn decide(context: &Context<'_>, command: AlterMirror) -> Decision<Ch
     }
 }
 
-/// Decides for each topic once, however often it is named.
+/// Calls `decide_one` once per topic, even if the request lists the topic several times.
 fn each<'a, T>(
     topics: impl Iterator<Item = (&'a str, T)>,
     mut decide_one: impl FnMut(T) -> Result<Vec<Change>, CommandError>,
@@ -419,7 +419,7 @@ impl<'a> Planner<'a> {
         Ok(changes)
     }
 
-    /// Checks that an existing topic can go on as a copy of `source`. Returns the state in which it does.
+    /// Checks that an existing topic can become a copy of `source`, and returns its initial mirror state.
     fn check_adoption(
         &self,
         topic: &Topic,
@@ -560,7 +560,7 @@ impl<'a> Planner<'a> {
         Ok(changes)
     }
 
-    /// Returns the record that keeps a copied schedule from writing to a foreign topic once mirroring ends.
+    /// Returns the record that stops a copied schedule from writing to another user's topic once mirroring ends.
     ///
     /// A copied schedule has no owner whose ACLs could be checked. If its target is not a topic of this mirror, the
     /// target may belong to somebody else in this cluster. The schedule then gets an owner without any rights, until a
@@ -608,7 +608,7 @@ impl<'a> Planner<'a> {
         decision
     }
 
-    /// Returns a topic that this mirror fills, or has filled.
+    /// Returns a topic that this mirror is copying or has copied.
     fn own(&self, name: &str) -> Result<(&'a Topic, MirroredTopic), CommandError> {
         let state = self.context.state;
         match state.topic_named(name).zip(state.mirrored(name)) {
@@ -626,7 +626,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Returns the source's values of the settings that the copy takes over. An internal topic takes over none.
+    /// Returns the settings that the copy inherits from the source. An internal topic inherits none.
     fn followed(&self, source: &SourceTopic) -> Keys {
         let is_internal = guard_internal_topics::find(self.context, &source.name).is_some();
         let follows = |key: &str| {
@@ -636,7 +636,7 @@ impl<'a> Planner<'a> {
         };
         let followed = source.settings.iter().filter(|(key, _)| follows(key));
         let mut keys: Keys = followed.map(|(key, value)| (key.clone(), Some(value.clone()))).collect();
-        // The source must not choose a topic of this cluster's own as the target of a schedule.
+        // The source must not make a schedule write to a local topic that is not part of this mirror.
         let is_local = |topic| self.context.state.topic_named(topic).is_some() && self.own(topic).is_err();
         match Schedule::target_in(&source.settings) {
             Some(target) if is_local(target) => drop(keys.remove(Schedule::TARGET)),

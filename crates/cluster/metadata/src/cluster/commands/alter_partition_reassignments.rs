@@ -83,7 +83,7 @@ pub(super) fn decide(
     Decision { changes, reply: results }
 }
 
-/// Whether `wanted` is neither the replication factor from before a reassignment in progress, nor the one after it.
+/// Whether `wanted` differs from the replication factor both before and after any reassignment in progress.
 fn is_new_factor(partition: &Partition, wanted: usize) -> bool {
     let without = |some: &[NodeId]| partition.replicas.iter().filter(|node| !some.contains(node)).count();
     wanted != without(&partition.rare.adding_replicas) && wanted != without(&partition.rare.removing_replicas)

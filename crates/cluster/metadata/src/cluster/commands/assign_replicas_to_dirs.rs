@@ -66,8 +66,8 @@ pub(super) fn decide(
         }
         results.push((directory, by_topic));
     }
-    // A lost replica counts as an unclean shutdown, so it also leaves the ELR: the replica that replaces it must not be
-    // elected.
+    // A lost replica counts as an unclean shutdown, so it also leaves the ELR. The broker will recreate it empty, and
+    // an empty replica must not be elected.
     let broker = command.broker;
     for (mut gone, event) in [(offline, Event::Gone(vec![broker])), (lost, Event::Crashed(broker))] {
         gone.sort_unstable_by_key(|(topic, index, _)| (topic.id, *index));

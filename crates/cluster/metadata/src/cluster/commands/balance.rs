@@ -1,5 +1,5 @@
-//! The steps of automatic balancing (docs/design/balancer.md). Each is checked against the current state, whatever the
-//! plan has assumed, and is skipped if it could do harm.
+//! The steps of automatic balancing (docs/design/balancer.md). The plan may be out of date, so each step is checked
+//! against the current state, and is skipped if it is unsafe.
 //!
 //! A reassignment swaps one replica for another, so it completes in the record with which the new replica joins the ISR.
 //! Neither that record nor a cancellation before it can make the ISR smaller.
@@ -19,7 +19,7 @@ use crate::records::{Name, Record};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Balance(pub SortedMap<PartitionKey, BalanceStep>);
 
-/// A change of one partition, and the reason that its record gets.
+/// A change to one partition, and the reason to store in its metadata record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BalanceStep {
     pub action: BalanceAction,
@@ -42,7 +42,7 @@ pub struct Swap {
     pub to: NodeId,
 }
 
-/// Why a step must not begin, or go on.
+/// The reason why a step must not start or continue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Objection {
     #[error("chronik.balance is not auto")]
@@ -82,7 +82,7 @@ impl Swap {
     }
 }
 
-/// What automatic balancing may do to the partitions of one state.
+/// Checks which changes automatic balancing may make in a given cluster state.
 pub struct BalanceRules<'a> {
     pub config: BalanceConfig,
     pub state: &'a ClusterState,

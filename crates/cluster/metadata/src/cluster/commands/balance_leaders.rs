@@ -1,9 +1,9 @@
 //! Automatic leader rebalancing: moves leadership back to a partition's preferred replica once that replica can lead
 //! (`ReplicationControlManager.maybeBalancePartitionLeaders`).
 //!
-//! While `auto.leader.rebalance.enable` is on, the shell submits this command every
-//! `leader.imbalance.check.interval.seconds`, again without that wait if work remains, and when a restarted broker is
-//! in sync. As in Kafka's quorum controller, there is no per-broker imbalance threshold.
+//! While `auto.leader.rebalance.enable` is on, the active controller submits this command every
+//! `leader.imbalance.check.interval.seconds`, and sooner if elections remain or a restarted broker is back in sync.
+//! As in Kafka's quorum controller, there is no per-broker imbalance threshold.
 
 use super::elect_leaders::{Election, elect};
 use super::{Change, Context, Decision};

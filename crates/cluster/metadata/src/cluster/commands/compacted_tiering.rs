@@ -1,7 +1,7 @@
 //! Topics that are both compacted and tiered, which Kafka does not allow.
 //!
-//! Kafka would treat such a topic as untiered and lose its remote part. So it can come about only while every node has
-//! registered with [`TIER_FEATURE`], and while it exists, no node can register without that feature.
+//! Kafka would treat such a topic as untiered and lose its remote segments. So a topic can become both only if every
+//! node has registered with [`TIER_FEATURE`]. While such a topic exists, nodes without that feature cannot register.
 
 use chronik_config::{Lookup, TopicConfig};
 use chronik_types::{ErrorCode, NodeId};

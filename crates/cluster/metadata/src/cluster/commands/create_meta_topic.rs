@@ -17,12 +17,12 @@ use crate::records::{Name, TopicRecord};
 /// The replication factor of `__meta`, if there are enough brokers.
 const META_REPLICAS: usize = 3;
 
-/// Creates `__meta` if it is due.
+/// Creates `__meta` once enough brokers are active, unless it exists.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CreateMetaTopic {
     /// The voters that are brokers too; empty if controllers and brokers are separate processes.
     pub expected: Vec<NodeId>,
-    /// For how long this controller has led, in milliseconds.
+    /// How long this controller has been the active one, in milliseconds.
     pub led_ms: i64,
     /// How long to wait for the `expected` brokers, in milliseconds.
     pub grace_ms: i64,
@@ -47,7 +47,7 @@ pub enum CreatedMetaTopic {
 }
 
 impl CreateMetaTopic {
-    /// Whether the command would create the topic. The shell can check this first to avoid submitting it needlessly.
+    /// Whether the command would create the topic. A caller can check this first to avoid submitting it needlessly.
     pub fn is_due(&self, state: &ClusterState) -> bool {
         if state.topic_id(META_TOPIC).is_some() {
             return false;

@@ -68,7 +68,7 @@ fn extend(
         .ok_or(CommandError::code(ErrorCode::UnknownTopicOrPartition))?;
     let existing = topic.partitions.len() as i32;
     if more.count <= existing {
-        // Scripts take "Topic already has" for success, so a lower count must not get that phrase.
+        // Scripts treat "Topic already has" as success, so the message for a lower count must avoid that phrase.
         let message = if more.count == existing {
             format!("Topic already has {existing} partitions, so there are none to add to {}.", more.name)
         } else {
@@ -118,7 +118,7 @@ fn extend(
     // must not start below it.
     let first_own_epoch = context.state.mirrored(&more.name).map(|of| of.first_own_epoch);
     // After a quorum recovery, a partition of this number may have existed in the lost metadata and left remote
-    // segments. Start at the topic's highest leader epoch, which is above theirs.
+    // segments. Start at the topic's highest leader epoch, which is above the epochs of those segments.
     let epochs = topic.partitions.values().map(|one| one.leader_epoch);
     let recovered_epoch = if context.state.recovery().is_some() { epochs.max() } else { None };
     let first_epoch = first_own_epoch.max(recovered_epoch);

@@ -1,6 +1,6 @@
 //! CreateDelegationToken (38): issues a token with which other clients can authenticate as its owner (KIP-48, KIP-373).
 //!
-//! The shell authorizes the request and derives the token's secret. Creating a token for oneself needs no ACL, so the
+//! The caller authorizes the request and derives the token's secret. Creating a token for oneself needs no ACL, so the
 //! tokens of each requester are limited in total size.
 
 use chronik_types::ErrorCode;

@@ -18,7 +18,7 @@ pub struct DeleteAcls {
 const COMPARISONS_MAX: usize = 20_000_000;
 const LISTED_BYTES_MAX: usize = 16 << 20;
 
-/// For each filter, what it has removed.
+/// The ACLs that each filter removed, or its error.
 pub type DeletedAcls = Vec<Result<Vec<Acl>, CommandError>>;
 
 pub(super) fn decide(context: &Context<'_>, command: DeleteAcls) -> Decision<Change, DeletedAcls> {

@@ -15,7 +15,7 @@ pub struct DeleteTopics {
     pub topics: Vec<TopicRef>,
 }
 
-/// A topic, as the client names it.
+/// How a request identifies a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TopicRef {
     /// By name.

@@ -1,7 +1,7 @@
 //! Elects an active broker as leader of the leaderless partitions that wait for it.
 //!
-//! There are such partitions if the previous controller failed between the steps of unfencing the broker, or of fencing
-//! one that turns out to be alive. The shell submits this command when it first hears from an unfenced broker.
+//! Such partitions remain if the previous controller failed halfway through unfencing the broker, or through fencing a
+//! broker that is in fact alive. A new controller submits this command when it first hears from an unfenced broker.
 
 use chronik_types::NodeId;
 

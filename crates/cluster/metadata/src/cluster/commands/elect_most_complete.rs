@@ -1,5 +1,5 @@
-//! Elects leaders by a [comparison](crate::cluster::leadership) of logs. The shell submits this command after each
-//! heartbeat of a broker that has replicas without a leader.
+//! Elects leaders by a [comparison](crate::cluster::leadership) of logs. The active controller submits this command
+//! after each heartbeat from a broker that has replicas of leaderless partitions.
 
 use chronik_types::PartitionEpoch;
 
@@ -8,8 +8,8 @@ use crate::cluster::leadership::{Rules, Target, TopicRules, compare, may_lead};
 use crate::cluster::{Located, Partition, PartitionKey};
 use crate::records::Record;
 
-/// Elects the most complete replica of each of these partitions that has no leader and need not wait any longer. A
-/// partition that has no logs to compare gets the leader that Kafka would elect.
+/// For each listed partition that has no leader, elects the replica with the most complete log, once enough replicas
+/// have reported. A partition that has no logs to compare gets the leader that Kafka would elect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ElectMostComplete {
     pub partitions: Vec<PartitionKey>,

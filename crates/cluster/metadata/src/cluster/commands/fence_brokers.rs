@@ -45,7 +45,7 @@ pub(super) fn decide(context: &Context<'_>, command: FenceBrokers) -> Outcome<Re
     Ok(Decision { changes: fence(context, &unfenced, &command)?, reply: Ok(()) })
 }
 
-/// The changes that fence brokers: their partitions first, so that none is ever led by a fenced broker.
+/// Returns the records that fence brokers. Partition changes come first, so that a fenced broker never leads.
 pub(super) fn fence(
     context: &Context<'_>,
     brokers: &[(NodeId, BrokerEpoch)],

@@ -1,13 +1,13 @@
 //! Refuses topic names that differ only in case, where the file system ignores case, as it does by default on macOS.
 //!
-//! The partitions of `orders` and `Orders` would share their folders there, and overwrite each other's records.
+//! On such a file system, `orders` and `Orders` would share partition directories and overwrite each other's records.
 
 use chronik_types::{ErrorCode, Name, SortedMap};
 
 use super::{CommandError, Context, METADATA_TOPIC};
 use crate::cluster::InternalTopic;
 
-/// The names that are taken during one request, by their lower-case form. `None` if the file system tells them apart.
+/// The topic names in use during one request, keyed by lower-case form. `None` if the file system is case-sensitive.
 pub(super) struct TakenNames(Option<SortedMap<String, Name>>);
 
 impl TakenNames {

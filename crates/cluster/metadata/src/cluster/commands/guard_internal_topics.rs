@@ -1,6 +1,6 @@
-//! Refuses the changes to internal topics that [their table](InternalTopic) forbids.
+//! Refuses changes to an internal topic that its [`InternalTopic`] definition forbids.
 //!
-//! The registry's topic counts as internal while the controller's own configuration switches the registry on.
+//! The schema registry's topic counts as internal if the controller's own configuration enables the registry.
 
 use chronik_config::RegistryConfig;
 use chronik_types::{ErrorCode, Name};

@@ -36,8 +36,8 @@ pub(super) fn check_settings(
     }
 }
 
-/// Refuses another address for a mirror that has a login, unless the request names the login too. Otherwise whoever may
-/// alter the mirror could have a password that they cannot read sent to a server of theirs.
+/// Refuses to change the source address of a mirror with stored credentials, unless the request sets those too.
+/// Otherwise anyone who may alter the mirror could steal the password by pointing the mirror at their own server.
 pub(super) fn check_sources(
     context: &Context<'_>,
     resource: &ConfigResource,
@@ -85,7 +85,7 @@ fn check_unused(context: &Context<'_>, name: &str) -> Result<(), CommandError> {
     }
 }
 
-/// Refuses more partitions for a topic that a mirror fills.
+/// Refuses to add partitions to a topic that is being mirrored.
 pub(super) fn check_extension(context: &Context<'_>, topic: &str) -> Result<(), CommandError> {
     match context.state.mirrored(topic).filter(|mirrored| mirrored.state.is_read_only()) {
         Some(of) => {

@@ -1,4 +1,4 @@
-//! Decides which topics may be schedules, and which may be their targets (docs/design/schedules.md).
+//! Validates schedules: topics whose records are delivered to a target topic later (docs/design/schedules.md).
 //!
 //! The controller does not know whether a schedule has pending records, so it assumes that every schedule has some.
 

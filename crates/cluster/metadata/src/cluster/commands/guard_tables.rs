@@ -1,4 +1,4 @@
-//! Decides which topics may have a table (docs/design/tables.md).
+//! Decides which topics may have an Iceberg table (docs/design/tables.md).
 
 use chronik_config::{Decoding, Lookup, NoOverrides, Schedule, TableConfig, TableMode};
 use chronik_types::ErrorCode;
@@ -108,8 +108,8 @@ pub(super) fn check_topic(
     }
 }
 
-/// Refuses more partitions for a topic with an upsert table. If a topic gets more while its table is off, or through a
-/// mirror, the table reports a warning instead.
+/// Refuses to add partitions to a topic with an upsert table. Partitions can still be added by a mirror or while the
+/// table is disabled; the table then reports a warning.
 pub(super) fn check_extension(context: &Context<'_>, name: &str) -> Result<(), CommandError> {
     let overrides = context.state.config(&ConfigResource::topic(name));
     if overrides.and_then(|overrides| TableMode::of(overrides)) != Some(TableMode::Upsert) {

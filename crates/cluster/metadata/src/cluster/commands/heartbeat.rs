@@ -3,7 +3,7 @@
 //! The controller replies with the state that the broker should be in. A broker is fenced until it has applied its own
 //! registration record, and then unfenced. If it asks to stop while it leads partitions, it stays in controlled
 //! shutdown until it leads none and all active brokers have seen that. Heartbeat times and metadata offsets are tracked
-//! by the shell ([`crate::cluster::Sessions`]), which submits [`super::FenceBrokers`] when a session expires.
+//! in [`crate::cluster::Sessions`]. When a session expires, the controller submits [`super::FenceBrokers`].
 
 use chronik_types::{BrokerEpoch, NodeId, Offset};
 use uuid::Uuid;
@@ -75,7 +75,7 @@ pub(super) fn decide(
     let changes = match (now, next) {
         (Stage::Fenced, Stage::Unfenced) => unfence(context, &command)?,
         (Stage::Unfenced, Stage::ControlledShutdown) => enter_controlled_shutdown(context, &command)?,
-        // The previous controller failed between the steps of the handover.
+        // The previous controller failed halfway through moving the broker's leaderships, so move the rest.
         (Stage::ControlledShutdown, Stage::ControlledShutdown) if context.state.leads(command.id) => {
             with_partitions(context, Vec::new(), Event::ShuttingDown(command.id), &command)?
         }

@@ -16,7 +16,7 @@ use super::{
 use crate::cluster::{ConfigResource, Partition, Random, Seed, Topic, configuration};
 use crate::records::{Name, RemoveTopicRecord};
 
-/// The maximum number of kept topics. A topic that is deleted beyond this limit is not kept, and evicts no other.
+/// The maximum number of kept topics. At this limit, newly deleted topics are not kept; older ones are not evicted.
 const KEPT_MAX: usize = 10_000;
 
 /// The setting that is 0 while an undelete is unfinished, so that no producer can append.
@@ -74,7 +74,7 @@ pub(super) fn decide(context: &Context<'_>, command: ForgetKeptTopics) -> Decisi
     Decision { changes, reply: () }
 }
 
-/// Refuses to delete an unfinished successor, which may share objects with the kept topic.
+/// Refuses to delete a successor whose undelete is unfinished, because it may share remote objects with the kept topic.
 pub(super) fn check_deletion(context: &Context<'_>, topic: &Topic) -> Result<(), CommandError> {
     let state = context.state;
     if configuration::overrides(state, &ConfigResource::topic(topic.name.clone())).get(READ_ONLY_KEY)

@@ -1,11 +1,11 @@
-//! Keeps the internal topics as [their table](InternalTopic) says, while the cluster changes around them.
+//! Keeps each internal topic in line with its [`InternalTopic`] definition as brokers join and leave.
 //!
 //! - A topic gets the pinned settings that it lacks, for example because Kafka created it.
 //! - A small cluster creates the topics with as many replicas as it has brokers. They grow to Kafka's default of three
 //!   as brokers join, or groups and transactions would still depend on the first node. A topic whose replication factor
 //!   is set in the controller's configuration is left alone.
-//! - `__meta` is in no list of topics, so no tool moves it. It leaves brokers that are unregistered or cordoned. If its
-//!   records have gone with those brokers, it is deleted, and then created again.
+//! - `__meta` is hidden from topic listings, so no tool reassigns it. This command moves it off unregistered and
+//!   cordoned brokers. If its records were lost with unregistered brokers, it is deleted and later created again.
 
 use chronik_config::{Lookup, NoOverrides};
 use chronik_planner::extend;
@@ -23,7 +23,7 @@ use crate::records::RemoveTopicRecord;
 
 const REPLICAS: usize = 3;
 
-/// Makes the changes that are due. Replies with the number of records.
+/// Updates the internal topics' settings and replicas where needed. Replies with the number of records written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MaintainInternalTopics {
     /// Whether the controller is a broker too. Otherwise it does not know the replication factors that the brokers
@@ -53,7 +53,7 @@ impl MaintainInternalTopics {
             let missing = row.missing_settings(overrides).into_iter();
             let is_feed = name == META_TOPIC;
             if is_feed && missing.len() > 0 {
-                // The controller creates the feed with its settings, so this topic is a Kafka user's own.
+                // The controller always creates `__meta` with these settings, so a user created this one under Kafka.
                 continue;
             }
             if is_feed && topic.partitions.values().all(|partition| is_lost(state, partition)) {

@@ -1,4 +1,4 @@
-//! The settings of mirrored topics, where they are not simply the source's (docs/design/mirroring.md#retention).
+//! The cases in which a mirrored topic's settings differ from its source's (docs/design/mirroring.md#retention).
 //!
 //! A mirror never deletes records because of a setting that the operator did not choose for them. After a failback, the
 //! original topic does not take over the lower retention limits of its former copy. If we may not read the source's
@@ -32,8 +32,8 @@ pub(super) fn take_limit(keys: &mut Keys) -> Result<Option<u32>, CommandError> {
     }
 }
 
-/// Adds an existing topic's `max.message.bytes` to `keys`, unless they have one. If the value is the one with which a
-/// cut-over closed the topic to producers, it is not kept, and the cut-over's `compression.type` is removed too.
+/// Copies an existing topic's `max.message.bytes` into `keys`, unless `keys` already sets it. The exception is
+/// `MARKER_BYTES`, which a cut-over sets to block producers: it is dropped, as is the cut-over's `compression.type`.
 pub(super) fn adopt_limit(state: &ClusterState, topic: &str, keys: &mut Keys) {
     match own_value(state, topic, LIMIT).and_then(|limit| limit.trim().parse().ok()) {
         None | Some(0) => {}
@@ -42,7 +42,7 @@ pub(super) fn adopt_limit(state: &ClusterState, topic: &str, keys: &mut Keys) {
     }
 }
 
-/// Sets unlimited retention in `keys` where they have no value, which happens if we may not read the source's settings.
+/// Sets each missing retention key to unlimited. They are missing if we may not read the source's settings.
 pub(super) fn retain_all_if_hidden(keys: &mut Keys) {
     for key in RETENTION {
         keys.entry(key.to_owned()).or_insert(Some("-1".to_owned()));
@@ -91,8 +91,8 @@ pub(super) fn note_source(mirrored: &mut MirroredTopic, source: &SourceTopic) {
     mirrored.source_delete_retention_ms = retention.or(mirrored.source_delete_retention_ms);
 }
 
-/// Returns the records that apply a change of a mirror's `topic.settings` to the topics that it fills. Otherwise a key
-/// that no longer follows would keep the source's last value. `settings` are the cluster's new ones.
+/// Returns the records that apply a change of a mirror's `topic.settings` to its mirrored topics. Otherwise a newly
+/// overridden key would keep the source's last value. `settings` is the new cluster-wide configuration.
 pub(super) fn apply_topic_settings(
     context: &Context<'_>,
     policy: &Policy<'_>,

@@ -193,7 +193,7 @@ fn broker_in_epoch<'a>(
     }
 }
 
-/// Returns a partition that a request names.
+/// Looks up a partition by topic name and index.
 fn find_partition<'a>(
     context: &Context<'a>,
     name: &str,
@@ -231,7 +231,7 @@ fn supported_levels(features: &[FeatureRangeRecord], name: &str) -> Option<(i16,
     Some((range.min_supported_version, range.max_supported_version))
 }
 
-/// The refusal of something that needs a newer `metadata.version`.
+/// Returns the error for an operation that needs a newer `metadata.version`.
 fn too_old(what: &str, needed: &str) -> CommandError {
     let message = format!("{what} needs metadata.version {needed} or newer. See `chronik cluster features`.");
     CommandError::new(ErrorCode::UnsupportedVersion, message)
@@ -240,8 +240,8 @@ fn too_old(what: &str, needed: &str) -> CommandError {
 /// The result for each key of a request.
 type Answers<K, R> = Vec<(K, Result<R, CommandError>)>;
 
-/// Decides the entries of a request one by one, and refuses those whose key it names twice. `decide_one` adds an
-/// entry's records to those of the entries before it.
+/// Decides the entries of a request one by one, and rejects all entries with a duplicate key. `decide_one` appends an
+/// entry's records to the list that it is given.
 fn each_once<E, K: Ord + Clone, R>(
     entries: Vec<E>,
     key_of: fn(&E) -> K,
@@ -367,7 +367,7 @@ commands! {
     CreateTopics in create_topics -> Vec<(crate::records::Name, Result<CreatedTopic, CommandError>)>;
     /// Create a new cluster's change feed topic.
     CreateMetaTopic in create_meta_topic -> CreatedMetaTopic;
-    /// Add replicas to the coordinators' topics after brokers have joined.
+    /// Update the settings and replicas of the internal topics.
     MaintainInternalTopics in maintain_internal_topics -> usize;
     /// Remove topics.
     DeleteTopics in delete_topics -> Vec<DeletedTopic>;

@@ -1,7 +1,7 @@
 //! Remembers which topics were compacted, when their settings no longer show it. A failback must not truncate such a
 //! topic, because compaction may have deleted the older values of the keys that the truncation removes.
 //!
-//! The state is stored with the cluster, so that a topic which uses only Kafka's features has only Kafka's keys.
+//! The marks are stored in the cluster-wide configuration, so that topic configurations get no keys unknown to Kafka.
 
 use chronik_config::stored::{PastCompaction, Stored};
 use chronik_config::{Lookup, NoOverrides, TopicConfig};
@@ -20,7 +20,7 @@ fn set(context: &Context<'_>, topic: &str, value: Option<PastCompaction>) -> Opt
     is_changed.then(|| record(&ConfigResource::all_brokers(), &key, value.map(|value| value.encode().into())))
 }
 
-/// Returns the record for a topic whose overrides change, if that ends its compaction.
+/// Returns the record that marks a topic as formerly compacted, if this change of its overrides turns compaction off.
 pub(super) fn note_change(
     context: &Context<'_>,
     topic: &str,

@@ -1,4 +1,4 @@
-//! Refuses what `chronik.topic.rules` forbids. Every command that creates or alters a topic for a client asks here.
+//! Enforces `chronik.topic.rules`. Every command that creates or alters a topic for a client goes through [`Policy`].
 //!
 //! Internal topics are exempt, since no rule may keep the cluster from working.
 
@@ -20,7 +20,7 @@ pub(super) struct Policy<'a> {
     changed: RefCell<SortedMap<Name, Footprint>>,
 }
 
-/// A change of what a topic adds to the totals.
+/// A change to a topic's footprint: the partitions, replicas and retention bytes that count towards the rules' totals.
 #[derive(Clone, Copy)]
 pub(super) enum Resize<'a> {
     /// More partitions, each with this many replicas. A new topic has these overrides.

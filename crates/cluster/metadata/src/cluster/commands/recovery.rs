@@ -1,8 +1,8 @@
 //! The recovery of a lost quorum from one copy of its metadata (docs/design/quorum-recovery.md).
 //!
-//! The copy may be stale, so it cannot say who has a partition's records. Its partitions begin without leader, ISR and
-//! ELR. Each broker claims the logs that the copy does not list before it asks to be unfenced, and once all brokers are
-//! unfenced, [`super::ElectMostComplete`] compares the logs.
+//! The copy may be stale, so it cannot show which brokers have a partition's records. Partitions therefore start with
+//! no leader, ISR or ELR. Before a broker asks to be unfenced, it reports any logs that the copy does not assign to it.
+//! Once all brokers are unfenced, [`super::ElectMostComplete`] compares the logs.
 
 use chronik_config::stored::{MirroredTopic, ProducerIdMin, QuorumRecovery, Stored};
 use chronik_config::trust::{ShortenedRetention, trust};
@@ -50,7 +50,7 @@ impl ClusterState {
         self.recovery().is_some_and(|recovery| !recovery.is_confirmed)
     }
 
-    /// Returns the deletions for which this metadata can be trusted, apart from those by a topic's settings.
+    /// Returns which kinds of deletion this metadata is trusted to justify, without regard to any topic's settings.
     pub fn trust(&self) -> Trust {
         let cluster = configuration::overrides(self, &ConfigResource::all_brokers());
         trust(&NoOverrides, &Layers { cluster, ..Layers::none() })

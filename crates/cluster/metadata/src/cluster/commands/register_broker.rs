@@ -39,7 +39,7 @@ pub struct RegisterBroker {
     pub previous_epoch: BrokerEpoch,
     /// The broker's previous epoch if it was killed and its disks show no loss, or else -1.
     pub killed_epoch: BrokerEpoch,
-    /// Whether the currently registered process sent a heartbeat within the session timeout. Filled in by the shell.
+    /// Whether the currently registered process sent a heartbeat within the session timeout. The controller sets this.
     pub session_is_valid: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Removes expired delegation tokens. The shell submits this command every `delegation.token.expiry.check.interval.ms`.
+//! Removes expired delegation tokens. The active controller does so every `delegation.token.expiry.check.interval.ms`.
 
 use super::{Change, Context, Decision};
 use crate::records::RemoveDelegationTokenRecord;

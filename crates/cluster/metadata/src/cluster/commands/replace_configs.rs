@@ -1,7 +1,7 @@
 //! AlterConfigs (33): the legacy API, which replaces all overrides of a resource.
 //!
 //! Keys that a request leaves out are removed, as in Kafka. But tools send only the keys that they know of, so the
-//! request is refused if a removal would lose or expose data, or deliver records early. It is never half done.
+//! resource is left unchanged, with an error, if a removal would lose or expose data, or deliver records early.
 
 use chronik_config::{
     Lookup, MirrorConfig, Resource, Schedule, Scope, TableMode, TopicConfig, Writer, find, stored,
@@ -16,7 +16,7 @@ use crate::records::Name;
 
 const SCHEDULE_CONSENT: &str = "chronik.schedule.delete.on.disable";
 
-/// A key and the value that it shall have.
+/// A key and its new value.
 pub type ConfigValue = (Name, Option<Name>);
 
 /// Replace whole configurations: keys that are not named go back to their defaults.
@@ -117,7 +117,7 @@ fn check_removal(
     Err(CommandError::new(ErrorCode::InvalidConfig, message))
 }
 
-/// Returns what would go wrong if `key` went back to its default, beside the settings `after`.
+/// Returns what would go wrong if `key` reverted to its default. `after` holds the resource's new settings.
 fn harm_of_removing(key: &str, is_above_default: bool, after: &dyn Lookup) -> Option<&'static str> {
     let is_set =
         |key: &str, off: &str| after.get(key).is_some_and(|value| !value.trim().eq_ignore_ascii_case(off));

@@ -33,7 +33,7 @@ pub enum AlterStoredState {
         topic: Name,
         origin: Option<TableOrigin>,
     },
-    /// Creates a topic and its origin in one batch, so that its table cannot begin empty in between.
+    /// Creates a topic and stores its table's origin in the same batch, so that no broker starts an empty table for it.
     CreateRestoredTopic {
         principal: Name,
         topic: NewTopic,
@@ -115,7 +115,7 @@ pub(super) fn store<T: Stored>(resource: &ConfigResource, value: Option<&T>) -> 
     record(resource, T::KEY, value.map(|value| value.encode().into()))
 }
 
-/// Refuses a change of settings that names a key of stored state.
+/// Refuses a configuration change that sets or removes a key of stored state.
 pub(super) fn check_untouched(altered: &[(Name, Option<Name>)]) -> Result<(), CommandError> {
     let Some((key, _)) = altered.iter().find(|(key, _)| stored::is_key(key)) else { return Ok(()) };
     Err(CommandError::new(

@@ -1,9 +1,9 @@
 //! Undeletes a topic by creating its *successor*: a topic with a new id that takes over the kept logs
 //! (docs/design/undelete.md).
 //!
-//! Each partition is led by its most complete kept log, alone in the ISR and in an epoch above all former ones. The
-//! other replicas truncate and catch up as after any election. The topic is read-only and has no retention until
-//! [`super::ForgetKeptTopics::Returned`].
+//! The replica with the most complete kept log leads each partition. It starts alone in the ISR, with a higher leader
+//! epoch than the deleted topic had. The other replicas truncate and catch up as after any election. The topic is
+//! read-only and has unlimited retention until [`super::ForgetKeptTopics::Returned`].
 
 use chronik_calls::undelete::{KeptReplica, Plan, Request};
 use chronik_config::{KeptTopic, Schedule, TableMode, TopicChange, TopicConfig};
@@ -189,9 +189,8 @@ fn elect(
     Ok(partitions)
 }
 
-/// Puts a partition's logs into the former order of the replicas, except that the most complete one comes first. Logs
-/// that were in sync precede all others, because the others may have diverged, or may hold records that were deleted
-/// since.
+/// Sorts a partition's logs into the former replica order, then moves the most complete log to the front. Logs that
+/// were in sync precede the others, which may have diverged or may still hold deleted records.
 fn put_best_first(logs: &mut [KeptReplica], complete: &[NodeId]) {
     logs.sort_by_key(|log| complete.iter().position(|id| *id == log.broker).unwrap_or(usize::MAX));
     let in_sync = logs.iter().filter(|log| complete.contains(&log.broker)).count();

@@ -1,9 +1,9 @@
 //! Finds the leader of a partition by comparing the logs of its replicas (docs/design/controller.md#who-leads).
 //!
 //! The *members* are the replicas that were last in sync. Each has had every committed record. So if fewer than
-//! `min.insync.replicas` disks have lost anything, the most complete log among that many members has all of them.
+//! `min.insync.replicas` disks have lost data, any `min.insync.replicas` members include a log with all those records.
 //!
-//! If the metadata names no members, every replica is one. That is the case after a
+//! If the metadata lists no members, every replica counts as a member. That is the case after a
 //! [recovery](crate::cluster::AdvanceRecovery) of the quorum, where only the operator ends the wait for a replica.
 
 use chronik_types::{LeaderEpoch, NodeId, planted};
@@ -181,7 +181,7 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    /// Whether a replica that has not answered may still do so, and is worth the wait.
+    /// Whether the election should wait for a replica that has not reported its log yet.
     fn awaits_reports(&self, evidence: Evidence) -> bool {
         self.replicas.iter().filter(|it| it.answer == Answer::None).any(|replica| {
             let active = self.context.state.broker(replica.id).filter(|broker| broker.is_active());
@@ -214,7 +214,7 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    /// Whether the log of a replica that is no member competes with the members' logs.
+    /// Whether a non-member's log, which ends at `other`, may compete with the members' logs.
     fn admits_other(&self, other: LogEnd) -> bool {
         if self.members.logs == 0 {
             return true;

@@ -70,7 +70,7 @@ impl Rules {
         }
     }
 
-    /// Whether keeping only `replicas`, with `isr` in sync, would delete a complete log of which there are too few.
+    /// Whether keeping only `replicas` would remove a replica that was last in sync while `isr` is too small to commit.
     pub(crate) fn removes_needed_replica(
         &self,
         partition: &Partition,

@@ -34,10 +34,10 @@ pub struct LogReport {
     pub leader_epoch: LeaderEpoch,
     /// `None` if the log is not open.
     pub end: Option<LogEnd>,
-    /// Whether the replica has been in the ISR since its log was opened, so that no restart can have cost it records.
+    /// Whether the replica has been in the ISR since its log was opened, and so cannot have lost records in a restart.
     pub was_in_isr: bool,
-    /// Whether the log is damaged, and would lead with a gap. Then `end` has no epoch, and is the offset that an intact log
-    /// must reach to replace it.
+    /// Whether the log is damaged, so that electing it would leave a gap in the offsets. If so, `end` has no epoch, and
+    /// holds the offset that an intact log must reach to replace this one.
     pub is_damaged: bool,
 }
 
@@ -45,7 +45,7 @@ pub struct LogReport {
 #[derive(Clone, Debug)]
 pub struct LogReports {
     session_ms: i64,
-    /// When a broker was last heard, on the shell's monotonic clock.
+    /// When the last heartbeat from any broker arrived, on the controller's monotonic clock.
     last_heard: Millis,
     /// For how long the controller has been receiving heartbeats, without its own pauses. The times in `heard` and
     /// `rounds` are on this clock.

@@ -8,7 +8,7 @@ use super::{Event, changes_of};
 use crate::cluster::{Context, FIRST_KEY, Located, PartitionKey};
 use crate::records::Change;
 
-/// The most partitions that one step changes, unless [`crate::cluster::ClusterOptions`] has another number.
+/// The default for the most partitions that one step changes (see [`crate::cluster::ClusterOptions`]).
 pub const STEP_PARTITIONS: usize = 4096;
 
 /// The part of an event that is not decided yet.

@@ -3,10 +3,10 @@
 //!
 //! With eligible leader replicas (ELR) enabled, the ISR may be empty. A replica that leaves an ISR that is then below
 //! `min.insync.replicas` joins the ELR, since it still holds every acknowledged record, unless it shut down uncleanly.
-//! These lists change exactly as in Kafka, so that its controller can go on from any state.
+//! The ISR and ELR change exactly as in Kafka, so that a Kafka controller can take over in any state.
 //!
-//! A leader is chosen from the ISR, or else from the ELR. Where Kafka would go on to guess, by taking the last leader or
-//! any replica, the partition stays without a leader until its logs are [compared](super::comparison). For that, each
+//! A leader is chosen from the ISR, or else from the ELR. Where Kafka would then fall back to the last leader or to any
+//! replica, the partition stays without a leader until its logs are [compared](super::comparison). For that, each
 //! change also notes which replicas were last in sync, and which of them may have lost records since.
 
 use chronik_types::{NodeId, PartitionIndex, TopicId, planted};
@@ -123,7 +123,7 @@ impl<'a> Target<'a> {
         self
     }
 
-    /// Builds the change record, or returns `None` if nothing changes. `acceptable` tells which brokers may lead.
+    /// Builds the change record, or returns `None` if nothing changes. Only brokers that pass `acceptable` may lead.
     pub(crate) fn change(
         mut self,
         topic: TopicId,

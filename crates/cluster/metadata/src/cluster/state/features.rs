@@ -52,7 +52,7 @@ pub fn chronik_version(features: &[FeatureRangeRecord]) -> i16 {
 }
 
 /// The feature that a Chronik controller, and a Chronik broker that has an object store, adds to its registration. Its
-/// only level is 0, so it never appears in a feature record, at which Kafka would stop.
+/// only level is 0, so it never appears in a feature record. Kafka would stop at a record of an unknown feature.
 pub const TIER_FEATURE: Feature = Feature { name: "chronik.tier.version", min: 0, max: 0 };
 
 /// Whether a registration's features include [`TIER_FEATURE`].

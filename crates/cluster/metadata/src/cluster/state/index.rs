@@ -19,13 +19,13 @@ pub type Located<'a> = (&'a Arc<Topic>, PartitionIndex, &'a Partition);
 /// A broker's share of the cluster's partitions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BrokerLoad {
-    /// The partitions that it has a replica of.
+    /// The number of replicas on the broker.
     pub replicas: usize,
-    /// The partitions that it leads.
+    /// The number of partitions that the broker leads.
     pub led: usize,
-    /// The partitions that it leads and whose ISR lacks a replica.
+    /// The number of under-replicated partitions that the broker leads.
     pub under_replicated: usize,
-    /// The partitions in which it has yet to catch up with the leader, other than those that are being moved to it.
+    /// The number of the broker's followers outside the ISR, not counting replicas that a reassignment is adding.
     pub lagging: usize,
 }
 

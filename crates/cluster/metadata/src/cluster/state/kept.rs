@@ -1,4 +1,4 @@
-//! The deleted topics that can be brought back (docs/design/undelete.md).
+//! Kept topics: deleted topics whose data is retained so that they can be undeleted (docs/design/undelete.md).
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use super::{ClusterState, ConfigResource, Topic};
 use crate::records::Name;
 
 impl ClusterState {
-    /// Whether the logs and objects of the deleted topic with this id are to stay.
+    /// Whether the deleted topic with this id is kept, so that its logs and remote objects must not be deleted.
     pub fn is_kept(&self, id: TopicId) -> bool {
         self.kept_value(id).is_some()
     }

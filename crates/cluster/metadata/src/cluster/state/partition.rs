@@ -32,7 +32,7 @@ pub struct Partition {
     pub directories: Arc<[Uuid]>,
     /// The in-sync replicas.
     pub isr: Nodes,
-    /// The lists that are empty while the partition is neither reassigned nor short of in-sync replicas.
+    /// The fields that are set only during a reassignment, or while too few replicas are in sync.
     pub rare: Sparse<RareLists>,
     /// The leader; [`NodeId::NONE`] if there is none.
     pub leader: NodeId,
@@ -159,7 +159,7 @@ impl Partition {
         !self.rare.adding_replicas.is_empty() || !self.rare.removing_replicas.is_empty()
     }
 
-    /// Returns the replica that automatic balancing is adding, unless it has all committed records.
+    /// Returns the replica that automatic balancing is adding, if that replica has not caught up yet.
     pub fn unfinished_copy(&self) -> Option<NodeId> {
         let added = self.rare.balancer_reason.as_ref().and(self.rare.adding_replicas.first());
         added.copied().filter(|id| !self.is_listed(*id))

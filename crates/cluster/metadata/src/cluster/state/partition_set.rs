@@ -13,7 +13,7 @@ pub(crate) const FIRST_KEY: PartitionKey = (TopicId::ZERO, PartitionIndex(i32::M
 
 const BITS: i32 = u64::BITS as i32;
 
-/// Up to [`BITS`] neighbouring partitions: their topic, and their indexes divided by that number.
+/// The key of a bit mask for [`BITS`] consecutive partitions: the topic, and the partition index divided by `BITS`.
 pub(super) type Word = (TopicId, i32);
 
 /// A set of partitions, sorted by topic id and index. Cheap to clone.
@@ -68,7 +68,7 @@ impl PartitionSet {
         self.update(word, bit, 0);
     }
 
-    /// Adds partitions. That is cheapest if neighbours follow each other.
+    /// Adds partitions. It is fastest if `keys` is sorted.
     pub(crate) fn extend(&mut self, keys: impl Iterator<Item = PartitionKey>) {
         let mut keys = keys.map(word_and_bit).peekable();
         while let Some((word, mut bits)) = keys.next() {

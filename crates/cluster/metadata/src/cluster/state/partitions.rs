@@ -13,7 +13,7 @@ use super::Partition;
 
 /// How many consecutive indexes share a chunk.
 const CHUNK: i32 = 64;
-/// How many of a partition's predecessors are searched for an equal list of directories.
+/// How many preceding partitions `insert` searches for an equal list of directories, to share its allocation.
 const SHARING_MAX: usize = 16;
 
 /// Sorted by index, and never empty.
@@ -33,7 +33,7 @@ impl Partitions {
         self.len
     }
 
-    /// Whether there are none, which is so only between a topic's record and that of its first partition.
+    /// Whether the topic has no partitions. That is true only until its first partition record is applied.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }

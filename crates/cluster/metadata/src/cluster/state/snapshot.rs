@@ -22,8 +22,8 @@ pub fn restore<'a>(records: impl IntoIterator<Item = &'a Change>) -> ClusterStat
 }
 
 impl ClusterState {
-    /// Returns the records that rebuild this state, in Kafka's order. Those of topics, their configurations and ACLs
-    /// are made as they are consumed.
+    /// Returns the records that rebuild this state, in Kafka's order. The records of topics, configurations and ACLs
+    /// are generated lazily.
     ///
     /// # Panics
     /// If a metadata transaction is open: it may still be aborted, so it cannot be in a snapshot.

@@ -109,7 +109,7 @@ pub fn check(
     check_claims(&claims, config, now)
 }
 
-/// Returns the user whom a token names, without checking anything.
+/// Returns the user name that a token claims, without validating the token.
 pub fn claimed_user(token: &str, config: &BearerConfig) -> Option<String> {
     let claims = json(token.split('.').nth(1)?).ok()?;
     Some(format!("{}{}", config.user_prefix, claims[&*config.subject_claim].as_str()?))
@@ -138,7 +138,7 @@ fn check_claims(claims: &Value, config: &BearerConfig, now: Millis) -> Result<Id
     Ok(Identity { principal: principal(claims, config, now)?, expires: Some(Millis(expires)) })
 }
 
-/// Returns the user and the groups that the claims of a valid token name.
+/// Builds the principal, with its groups, from the claims of a valid token.
 ///
 /// # Errors
 /// The subject or the groups are invalid.

@@ -104,7 +104,7 @@ impl Acceptor {
         let user = self.rules.apply(&client).ok_or_else(|| Refusal::NoRule(client.clone()))?;
         let oldest = Millis(now.0 - self.skew_ms);
         replays.insert(&client, authenticator.at.second, request.authenticator.cipher, oldest)?;
-        // Without a reply, Java and MIT Kerberos expect the acceptor to start at the client's number.
+        // Without an AP-REP, Java and MIT Kerberos expect the acceptor to start at the client's sequence number.
         let sequence = authenticator.sequence.unwrap_or(0);
         let context = Context { key, is_acceptor: true, has_acceptor_subkey: false, sequence };
         Ok(Accepted { client, user, service: self.service.primary().to_owned(), context, mutual })
@@ -112,7 +112,7 @@ impl Acceptor {
 
     fn request<'a>(&self, token: &'a [u8]) -> Result<ApRequest<'a>, Refusal> {
         let request = ApRequest::decode(gss::unframe(gss::AP_REQUEST, token)?)?;
-        // Active Directory spells the service as the client did.
+        // Ignore case, because Active Directory copies the client's spelling of the service name into the ticket.
         if !request.service.is_like(&self.service) {
             return Err(Refusal::OtherService(request.service));
         }

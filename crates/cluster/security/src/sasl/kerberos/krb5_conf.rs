@@ -10,7 +10,7 @@ const CLOCK_SKEW_MS: i64 = 300_000;
 pub struct Krb5Conf(Vec<(Vec<String>, String)>);
 
 impl Krb5Conf {
-    /// Parses the text of a file whose `include` lines have been replaced by what they name.
+    /// Parses the text of a file. The caller must have expanded its `include` lines.
     pub fn parse(text: &str) -> Krb5Conf {
         const DEPTH_MAX: usize = 3;
         let mut relations = Vec::new();

@@ -1,8 +1,8 @@
 //! `sasl.kerberos.principal.to.local.rules`: maps a Kerberos principal to a user name (`KerberosShortNamer`).
 //!
-//! `DEFAULT` gives the first component of a principal in the default realm. `RULE:[n:format](pattern)s/from/to/g/L`
-//! applies to principals of `n` components whose formatted name matches the pattern; all after the bracket is optional.
-//! The first rule that applies decides. A principal either becomes the same user as in Kafka or is refused.
+//! `DEFAULT` maps a principal in the default realm to its first component. `RULE:[n:format](pattern)s/from/to/g/L`
+//! applies to principals of `n` components whose formatted name matches the pattern. Everything after `]` is optional.
+//! The first rule that applies is used. A principal either maps to the same user as in Kafka or is refused.
 
 use std::sync::Arc;
 

@@ -15,8 +15,7 @@ use crate::context::RequestContext;
 pub(super) struct Limits {
     pub(super) who: ReaderKind,
     pub(super) requester: RequestContext,
-    /// The rack that the request names; it may be empty. `None` if the requester must not be referred to another
-    /// replica.
+    /// The request's rack id, which may be empty. `None` if the requester must not get a preferred read replica.
     pub(super) rack: Option<Name>,
     /// The requester's zone relative to this broker's rack; `None` if this broker has no rack.
     pub(super) zone: Option<Zone>,
@@ -25,7 +24,7 @@ pub(super) struct Limits {
     pub(super) max_wait: Duration,
     /// Whether to sync records that were acknowledged before this request arrived, so that it can see them.
     pub(super) syncs_acknowledged: bool,
-    /// The request's session epoch, if it is a follower's that asks for a [stream](super::stream).
+    /// The request's session epoch, if the sender is a follower that asks for a [stream](super::stream).
     pub(super) stream_epoch: Option<i32>,
 }
 

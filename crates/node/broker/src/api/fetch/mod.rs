@@ -4,7 +4,7 @@
 //! offset for `READ_COMMITTED`. If fewer than `min_bytes` are available, the request is parked until one of its
 //! partitions has new committed records or `max_wait` passes. It is answered at once if the response is already full or
 //! a partition has an error. Available bytes are counted without reading, so records are read only once, for the
-//! response. That holds at most `max_bytes` (and `fetch.max.bytes`), but a larger first batch is still returned, so
+//! response. A response is limited by `max_bytes` and `fetch.max.bytes`, but a larger first batch is still returned, so
 //! that the consumer can make progress.
 //!
 //! A response in a fetch session holds a limited number of partitions with records. The remaining partitions are
@@ -20,7 +20,7 @@
 //!
 //! A follower (`replica_id >= 0`) reads up to the log end offset, and its fetch offset advances the high watermark. Its
 //! wait ends with the next append, when it sends another request on the same connection, or when the high watermark
-//! passes the one that it has named (KIP-1166). A Chronik follower's requests form a [`stream`].
+//! passes the value in its request (KIP-1166). A Chronik follower's requests form a [`stream`].
 
 mod found;
 mod limits;
@@ -208,8 +208,8 @@ fn who(replicas: &Replicas, version: i16, request: &FetchRequest) -> ReaderKind 
     })
 }
 
-/// Parks the fetch until it has enough data or times out. `first`, the pass already made, is used if it is enough once
-/// pending syncs have finished.
+/// Parks the fetch until it has enough data or times out. `first` is the pass that the caller has already made. If it
+/// has pending syncs, they are awaited and the pass is repeated. If it finds enough data, the fetch is not parked.
 async fn wait_and_read(
     replicas: Arc<Replicas>,
     client: Arc<Client>,

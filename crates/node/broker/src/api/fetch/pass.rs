@@ -94,7 +94,7 @@ struct Scan<'a> {
 enum Location {
     Local,
     Remote,
-    /// The client must fetch from another offset or another replica, which the partition's answer names.
+    /// The client must fetch from another offset or another replica, as specified in the partition's response.
     Redirect,
 }
 
@@ -162,8 +162,8 @@ impl Pass {
             match partition.and_then(|partition| self.visit(scan, session, at, partition, wanted)) {
                 Ok(visited) => visited,
                 // The follower has learned of the new leader epoch before this broker. Leave the partition out instead
-                // of returning the error: it notifies the session when it reaches that epoch, which is sooner than the
-                // follower would retry.
+                // of returning the error. The partition notifies the session when it reaches that epoch, which is
+                // sooner than the follower would retry.
                 Err(ErrorCode::UnknownLeaderEpoch)
                     if scan.context.incremental
                         && scan.limits.is_follower()

@@ -18,15 +18,15 @@ use chronik_wire::client::SOFTWARE_NAME;
 
 use crate::context::RequestContext;
 
-/// The first version whose clients follow a referral although they have named no rack.
+/// The first Fetch version whose clients follow a referral (a preferred read replica) even if they sent no rack.
 const SINCE_UNASKED_REFERRALS: i16 = 12;
-/// The longest that Chronik's own clients try a follower before they return to the leader. If one returns later with
-/// the same offset, it is just reading that offset again, and the referral has not delayed it.
+/// The longest that Chronik's own clients try a follower before they return to the leader. A client that returns later
+/// with the same offset is just rereading that offset, and was not delayed by the referral.
 const OWN_READER_DELAY_MAX: Duration = Duration::from_secs(3);
 
 /// Decides which replica serves a consumer, during one pass of its fetch.
 pub(super) struct Selector {
-    /// The consumer's rack, if the selector is rack-aware and this broker is in another.
+    /// The consumer's rack, if rack-aware selection is enabled and this broker is in a different rack.
     other_rack: Option<Name>,
     /// Whether the consumer was once assigned to this broker's rack, and a change of settings has since moved it
     /// elsewhere.
@@ -140,7 +140,7 @@ impl Selector {
     }
 }
 
-/// Whether a consumer follows a referral although it has named no rack. Chronik's own clients do not: they leave the
+/// Whether a consumer follows a referral even if it sent no rack. Chronik's own clients do not: they leave the
 /// rack out when they need the leader, as a mirror does.
 fn follows_unasked(context: &RequestContext) -> bool {
     context.header.version >= SINCE_UNASKED_REFERRALS && !is_own_reader(context)

@@ -47,8 +47,8 @@ pub(super) fn start(context: &RequestContext, request: FetchRequest) -> Started 
     })
 }
 
-/// Returns the response to the oldest request, which has this session epoch and `max_wait`. After an error of the
-/// session, all requests that are parked fail too.
+/// Returns the response to the oldest request; `epoch` (the session epoch) and `max_wait` come from that request.
+/// After a fetch session error, all parked requests fail too.
 async fn answer(
     context: &RequestContext,
     epoch: i32,

@@ -29,7 +29,7 @@ use crate::reply::{Reply, Started};
 const APPENDS_IN_A_ROW_MAX: usize = 2000;
 /// The log start offset that is sent with `UNKNOWN_PRODUCER_ID`. Only a producer whose transaction was interrupted by a
 /// move from a mirror's source gets that error (docs/design/mirror-following.md), and it must not retry. The Java
-/// producer retries if the log start offset is -1, or above the last offset that it knows.
+/// producer retries if the log start offset is -1 or above the last offset that it knows, so -2 prevents a retry.
 const NO_RETRY: Offset = Offset(-2);
 
 /// A partition waiting for its commit: its position in the response, and the wait.
@@ -99,7 +99,7 @@ fn append_now(context: &RequestContext, produce: Produce) -> Started {
     })))
 }
 
-/// Counts a refused batch. Kafka does not count it as failed if it is unreadable, too large, misdirected or forbidden.
+/// Updates the metrics for a rejected batch. As in Kafka, the errors in `NOT_FAILED` do not count as failed batches.
 fn count_refused(context: &RequestContext, topic: &TopicKey, code: ErrorCode) {
     const NOT_FAILED: &[ErrorCode] = &[
         ErrorCode::UnknownTopicOrPartition,
@@ -421,7 +421,7 @@ async fn acknowledge(
     with_leaders(&context, response)
 }
 
-/// Records in `answer` how the wait for an appended batch has ended. An error replaces its offset and timestamp.
+/// If the wait for an appended batch ended in an error, sets it in `answer` and clears the offset and timestamp.
 fn conclude(answer: &mut PartitionProduceResponse, outcome: ErrorCode) {
     if outcome != ErrorCode::None {
         answer.error_code = outcome;

@@ -10,8 +10,8 @@
 //! All partitions are appended to, in request order, before any commit is awaited. A batch that decompresses to much
 //! more than its size is validated on a separate thread so that it delays no other client; the connection's next
 //! request waits for that. A request with thousands of partitions lets other tasks run between its appends.
-//! Batches that are left when the request's budget for such work is spent get REQUEST_TIMED_OUT, and are not appended.
-//! So do those that recompression has enlarged beyond the user's share of memory.
+//! A batch gets REQUEST_TIMED_OUT, and is not appended, if the request has used up its budget for validation, or if
+//! recompression has enlarged the request beyond the user's share of memory.
 //!
 //! Services take part through [`ProduceHook`]: they can delay a request, refuse a batch, or forward it.
 
@@ -201,7 +201,7 @@ fn check_all(context: &RequestContext, request: ProduceRequest, timeout: Duratio
     }))
 }
 
-/// Awaits the checks that hooks defer, then goes on to the transaction.
+/// Awaits the checks that hooks have deferred, then continues with `join_transaction`.
 fn check_deferred(context: &RequestContext, mut produce: Produce) -> Started {
     let mut slow = Vec::new();
     let mut budget = INLINE_BYTES_MAX;

@@ -1,7 +1,7 @@
 //! Extracts from each of Kafka's requests the changes that it asks for, for the audit log.
 //!
-//! `Reader::read` names every API, so a new one does not compile until it says whether it is audited. The memory that
-//! is kept for a request is at most a small multiple of the request's size.
+//! `Reader::read` matches on every API, so a new API does not compile until it is classified as audited or not. The
+//! memory that is kept for a request is at most a small multiple of the request's size.
 
 use std::sync::Arc;
 
@@ -43,12 +43,12 @@ pub(super) struct Asked {
     pub(super) parts: Vec<Part>,
 }
 
-/// Returns the key of an entry that its name identifies.
+/// Returns the key of an entry that is identified by its name.
 pub(super) fn named(name: &Name) -> Key {
     (name.clone(), -1)
 }
 
-/// Returns the key of an entry that its position identifies.
+/// Returns the key of an entry that is identified by its position.
 pub(super) fn at(position: usize) -> Key {
     (Name::default(), position as i32)
 }
@@ -186,7 +186,7 @@ impl Reader<'_> {
         self.parts.push(Part { target, is_permitted, key, values: Vec::new(), partitions });
     }
 
-    /// Adds the same value for each of some partitions.
+    /// Adds the same `value` for each of `partitions`.
     fn add_each(&mut self, target: Target, topic: &Name, partitions: &[PartitionIndex], value: &Name) {
         self.add_partitions(target, topic, partitions.iter().map(|index| (*index, value.clone())));
     }
@@ -385,9 +385,8 @@ impl Reader<'_> {
         }
     }
 
-    /// Audits a LeaveGroup that looks like an administrator removing members: it names several members, one without a
-    /// member id, or a static one. A member that leaves by itself names only itself, knows its id, and is rarely
-    /// static.
+    /// Audits a LeaveGroup that looks like an administrator removing members: it lists several members, a member
+    /// without an id, or a static member. A member that leaves by itself lists only its own id, and is rarely static.
     fn remove_members(&mut self, request: &m::LeaveGroupRequest) {
         let mut members = request.members.iter();
         if members.len() > 1 || members.any(|one| one.member_id.is_empty() || one.group_instance_id.is_some())
@@ -395,7 +394,7 @@ impl Reader<'_> {
             let members =
                 request.members.iter().map(|one| one.group_instance_id.as_ref().unwrap_or(&one.member_id));
             let members: Vec<&str> = members.map(|id| &**id).collect();
-            // Some may be removed even if others are unknown, so the outcome is that of the whole request.
+            // Known members are removed even if the request also lists unknown ones, so audit the request as a whole.
             self.add(group(Read, &request.group_id), whole(), [format!("remove {}", members.join(" "))]);
         }
     }

@@ -1,4 +1,4 @@
-//! Writes requests to the audit log. Handlers never do that for a change: the dispatchers do it for them.
+//! Writes requests to the audit log. Changes are audited by the request dispatchers, not by individual handlers.
 //!
 //! [`asked`] says what each of Kafka's APIs changes, and [`answered`] finds the outcomes in the response. Chronik's own
 //! calls are described by their rows in the table of calls. The audit lines are queued when the request ends, even if

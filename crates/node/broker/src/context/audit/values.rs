@@ -1,4 +1,4 @@
-//! Settings and ACLs as the audit log shows them: whole, but without secrets.
+//! Formats settings and ACLs for the audit log, hiding any secrets.
 
 use chronik_config::{AlterOp, MirrorConfig, Scope, find};
 use chronik_metadata::cluster::{ClusterState, ConfigResource, ResourceKind};

@@ -38,7 +38,7 @@ const PREFIXES: &[&str] = &[
 const LABELS: &[&str] =
     &["topic", "partition", "version", "networkProcessor", "network_processor", "logDirectory", "state"];
 
-/// The settings that decide what a node serves under Kafka's names.
+/// The settings that decide which series a node exports under Kafka's metric names.
 #[derive(Debug)]
 pub(super) struct Exposition {
     is_on: bool,
@@ -73,7 +73,7 @@ impl Exposition {
 struct Gap {
     series: String,
     remedy: String,
-    /// The index in [`SERIES`] of the series of which this name is another spelling.
+    /// If `series` is an alternative spelling of a series that Chronik has, that series' index in [`SERIES`].
     spelling_of: Option<usize>,
 }
 
@@ -142,7 +142,7 @@ impl<'a> Judge<'a> {
         self.part(expr, &[])
     }
 
-    /// Judges a part of a query. `by` are the labels by which the nearest aggregation around it groups.
+    /// Checks a subexpression of a query. `by` has the grouping labels of the innermost enclosing aggregation.
     fn part(&self, expr: &Expr, by: &[String]) -> Found {
         let parts: Vec<&Expr> = match expr {
             Expr::VectorSelector(selector) => return self.selector(selector, by),
@@ -167,7 +167,7 @@ impl<'a> Judge<'a> {
             all.served.extend(found.served);
             all.gaps.extend(found.gaps);
         }
-        // Published rules join several spellings of a series with `or`. If one is served, the others are no gaps.
+        // Published rules join several spellings of a series with `or`. If one is served, do not report the others.
         if matches!(expr, Expr::Binary(binary) if binary.op == BinaryOp::Or) {
             all.gaps.retain(|gap| gap.spelling_of.is_none_or(|series| !all.served.contains(&series)));
         }
@@ -206,7 +206,7 @@ impl<'a> Judge<'a> {
         }
     }
 
-    /// Returns what to do if a query would not get the samples of a served series that it needs.
+    /// Returns the remedy if `series` exists, but the query would miss samples because of a setting or a missing label.
     fn obstacle(&self, series: &Series, matchers: &[LabelMatcher], by: &[String]) -> Option<String> {
         let needs = |label: &str| {
             by.iter().any(|own| own.eq_ignore_ascii_case(label))
@@ -249,7 +249,7 @@ fn accepts(matcher: &LabelMatcher, value: &str) -> bool {
     }
 }
 
-/// Removes what other exporter rules, such as Bitnami's, add to a name.
+/// Strips the `_value`, `_count` and `_total` that some JMX exporter rules, such as Bitnami's, add to a series name.
 fn plain_spelling(name: &str) -> String {
     let stem = name.strip_suffix("_value").or_else(|| name.strip_suffix("_count")).unwrap_or(name);
     stem.replace("_total_", "_")

@@ -1,4 +1,4 @@
-//! Injects faults, one at a time and blocking. Leaders are moved and members removed with the ordinary requests that an
+//! Injects faults synchronously, one by one. Leaders are moved and members removed with the ordinary requests that an
 //! administrator or the member itself would send, so the cluster runs its usual code.
 
 use std::sync::{Arc, mpsc};
@@ -34,7 +34,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The member epoch with which a heartbeat leaves its group.
 const LEAVE_EPOCH: i32 = -1;
 
-/// What faults are injected into.
+/// The `chronik dev` cluster that faults are injected into.
 pub struct Cluster {
     pub chaos: Arc<Chaos>,
     pub nodes: Arc<Nodes>,
@@ -77,7 +77,7 @@ impl Cluster {
             tracing::error!(node, error = format!("{error:#}"), "the node has not come back");
             outcome = Err(error);
         }
-        // The caller may have left.
+        // Ignore a send error: the caller may have disconnected.
         drop(call.map(|call| call.send(outcome)));
     }
 
@@ -118,7 +118,7 @@ impl Cluster {
             let others = self.nodes.running();
             let is_fenced =
                 |node: &Arc<Node>| node.inspect().image.state.broker(id).is_none_or(|it| it.fenced);
-            // A single remaining node is no majority, and so cannot fence the stopped one.
+            // A single remaining node is not a majority, so do not wait for it to fence the stopped node.
             others.len() < 2 || others.iter().all(is_fenced)
         });
         if self.chaos.pause(DOWNTIME) {
@@ -253,7 +253,7 @@ fn rotated(partition: &Partition) -> Option<Vec<NodeId>> {
     (!partition.is_reassigning()).then_some(replicas)
 }
 
-/// Leaves a group in a member's name. The member learns of it from its next heartbeat or commit.
+/// Leaves a group on behalf of `member`, which finds out at its next heartbeat or commit.
 fn remove(client: &mut Client, described: &Described, member: &str) -> Result<(), Error> {
     let node = group::coordinator::find(client, &described.group)?;
     let group_id = Name::from(&*described.group);

@@ -100,7 +100,7 @@ impl Chaos {
         Arc::new(Chaos { seed, nodes, output, state: Mutex::new(state), changed: Condvar::new(), injected })
     }
 
-    /// Begins to inject faults into `nodes`, as the client that `client` describes.
+    /// Starts the thread that injects faults into `nodes`. It connects to them with the options in `client`.
     pub fn start(self: &Arc<Self>, nodes: Arc<Nodes>, client: ClientOptions) -> Result<Injector> {
         if let Some(seed) = self.seed {
             self.print(json!({ "seed": seed }), &format!("seed {seed}"));
@@ -171,7 +171,7 @@ impl Chaos {
         Some(Injection { fault, request: Some(request), number: Some(number) })
     }
 
-    /// Arms a fault again that could not be applied to its request, so that the request's retry triggers it. The retry
+    /// Re-arms a fault that could not be applied to its request, so that the request's retry triggers it. The retry
     /// may go to another node.
     fn postpone(&self, injection: Injection) {
         let fault = Fault { node: None, ..injection.fault };

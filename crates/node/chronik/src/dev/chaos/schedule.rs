@@ -17,11 +17,11 @@ use super::fault::{Kind, Trigger};
 
 /// The first fault comes within this many requests.
 const FIRST_MAX: u64 = 3;
-/// The longest gap after the first fault, how much that grows with each fault, and its limit, all in requests.
+/// The maximum gap between faults, in requests, starts at `GAP_START` and grows by `GAP_GROWTH` up to `GAP_MAX`.
 const GAP_START: u64 = 6;
 const GAP_GROWTH: u64 = 2;
 const GAP_MAX: u64 = 64;
-/// The gaps between fetches are this many times as long, since an idle consumer sends them too.
+/// In a stream of fetches, the gaps between faults are this many times as long, since idle consumers fetch too.
 const FETCH_FACTOR: u64 = 3;
 
 pub struct Schedule {
@@ -45,7 +45,7 @@ impl Schedule {
         Schedule { seed, is_alone: nodes == 1, streams: SortedMap::new() }
     }
 
-    /// Counts a request. If it triggers a fault, returns its number within its stream, and the fault.
+    /// Counts a request. If it triggers a fault, returns the request's number within its stream, and the fault.
     pub fn count(&mut self, trigger: Trigger, subject: String) -> Option<(u64, Kind)> {
         let factor = if trigger == Trigger::Fetch { FETCH_FACTOR } else { 1 };
         let streams = self.streams.entry(trigger).or_default();

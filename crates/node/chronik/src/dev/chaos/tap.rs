@@ -38,7 +38,7 @@ struct Connection {
     chaos: Arc<Chaos>,
     node: Arc<Node>,
     peer: Peer,
-    /// The topics that fetches have named. Within a session, later fetches leave them out.
+    /// The topics fetched on this connection so far. They are remembered because incremental fetches omit them.
     fetched: Vec<String>,
     held: Option<Held>,
     /// The request whose response a fault waits for. No other request of this connection triggers a fault until then.
@@ -232,8 +232,7 @@ impl Connection {
         })
     }
 
-    /// Notes the topics that a fetch names. Returns all topics that the connection has fetched, or `None` if there are
-    /// none.
+    /// Records the topics of a fetch. Returns all topics that the connection has fetched, or `None` if there are none.
     fn fetches(&mut self, topics: impl Iterator<Item = TopicKey>) -> Option<Vec<String>> {
         for topic in topics {
             let new = self.name(&topic).filter(|name| !self.fetched.contains(name));

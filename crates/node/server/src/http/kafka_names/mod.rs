@@ -31,7 +31,7 @@ pub enum Partitions {
     Unhealthy,
     /// No partition gets a sample. One sample for each topic sums up its partitions.
     ByTopic,
-    /// The series has no samples without that setting.
+    /// The series has no samples unless `chronik.metrics.kafka.partitions` is set.
     OnRequest,
 }
 
@@ -45,7 +45,7 @@ impl Series {
         match counters {
             "total" => vec![total],
             "persec" => vec![per_sec],
-            // Leave out `isrexpandspersec`. Grafana's published alert prefers that name and takes it for a rate, so it
+            // Leave out `isrexpandspersec`. Grafana's published alert prefers that name and treats it as a rate, so it
             // would fire for ever after one ISR expansion.
             _ if self.name.ends_with("isrexpands") => vec![total],
             _ => vec![total, per_sec],

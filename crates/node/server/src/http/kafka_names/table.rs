@@ -1,6 +1,6 @@
 //! The table of the series that are served under Kafka's names.
 
-// A method of `Scrape` is bound to one of its lifetimes, and so cannot take the place of a closure here.
+// `Scrape::method` is not generic over the lifetime of `Scrape`, so it cannot replace the closures in the table.
 #![allow(clippy::redundant_closure_for_method_calls)]
 
 use chronik_runtime::metrics::{Counter, Family, Metrics, Traffic};
@@ -11,7 +11,7 @@ use Source::{Condition, Groups, Number, Offset, Other, Own, Replicas, Size, Tier
 
 /// One of Kafka's metrics.
 pub struct Series {
-    /// The name of the series. That of a meter lacks its suffix, `_total` or `persec`.
+    /// The name of the series. For a meter, it is stored without the suffix (`_total` or `persec`).
     pub(super) name: &'static str,
     /// Whether the series is one of Kafka's `...PerSec` counters, which the exporter's rules spell in two ways.
     pub(super) is_meter: bool,
@@ -26,7 +26,7 @@ pub(super) enum Source {
     Number(fn(&Scrape<'_>) -> i64),
     /// The classic groups, or those in one state.
     Groups(Option<&'static str>),
-    /// A counter of the node, and that of each topic.
+    /// A node-wide counter, and the corresponding per-topic counter.
     Topics(fn(&Metrics) -> u64, fn(&Traffic) -> &Counter),
     /// One of the node's own metrics by topic, and its sum.
     Tiered(&'static str),

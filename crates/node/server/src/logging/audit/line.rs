@@ -53,7 +53,7 @@ impl Line {
     }
 }
 
-/// Replaces the characters that could break a line, steer a terminal, or reorder what it shows.
+/// Replaces line breaks, terminal control characters and Unicode bidirectional controls.
 fn printable(text: &str) -> String {
     let replace = |letter| match letter {
         '\0'..'\x20' => char::from_u32(0x2400 + u32::from(letter)).unwrap_or(char::REPLACEMENT_CHARACTER),
@@ -159,7 +159,7 @@ fn pack(
     }
 }
 
-/// Returns the line that stands for `count` dropped events of one kind.
+/// Returns the line that reports `count` dropped events of one kind.
 pub(super) fn of_drops(
     event: &str,
     party: Option<&Party>,

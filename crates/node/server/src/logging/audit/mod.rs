@@ -1,4 +1,4 @@
-//! The audit log: a file of JSON lines, which a thread of its own writes.
+//! The audit log: a file of JSON lines, written by a dedicated thread.
 //!
 //! No other thread ever touches the file, so a full pipe or a hung disk blocks nobody. A line stays in the [`queue`]
 //! until it is written: a write that fails is repeated. The file is opened in append mode, so logrotate's
@@ -22,7 +22,7 @@ use chronik_runtime::owner::Party;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use queue::{Queue, Source};
 
-/// How long after a failed write it is repeated.
+/// The delay before a failed write is retried.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// How often dropped events are reported.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
@@ -46,7 +46,7 @@ impl AuditLog {
     /// # Errors
     /// The file cannot be opened for writing, or the thread cannot be started.
     pub(crate) fn open(path: &str) -> Result<AuditLog> {
-        // Opening a FIFO only for writing would wait for its reader.
+        // Open a FIFO for reading too, because opening it write-only would block until it has a reader.
         let is_fifo = std::fs::metadata(path).is_ok_and(|found| found.file_type().is_fifo());
         let file = match path {
             "stderr" => std::io::stderr().as_fd().try_clone_to_owned().map(File::from),
@@ -142,7 +142,7 @@ impl Shared {
 
     /// Returns how many bytes are still unwritten at the deadline.
     fn flush(&self, deadline: Instant) -> usize {
-        // The panic hook may run on a thread that holds the lock.
+        // Lock with a timeout, because the panic hook may call this on a thread that already holds the lock.
         let Some(mut queue) = self.queue.try_lock_until(deadline) else { return 0 };
         queue.report_drops();
         self.changed.notify_all();

@@ -36,8 +36,7 @@ const COUNTED_SOURCES_MAX: usize = 1000;
 pub(super) struct Source {
     event: &'static str,
     party: Option<Party>,
-    /// For a failed login, the client's address. Failed logins are told apart by this and by the `user` name that they
-    /// try.
+    /// For a failed login, the client's address. Failed logins are grouped by address and by the attempted `user`.
     address: Option<IpAddr>,
     user: Option<String>,
     is_unknown_user: bool,

@@ -19,7 +19,7 @@ pub(super) fn compress(plain: &mut Pieces<'_>, level: u32, out: &mut Vec<u8>) {
 }
 
 /// Returns an upper bound on the decompressed size of `body`. A gzip member ends with its decompressed size, which is
-/// exact if `body` has only one member. If another may begin within it, the maximum ratio gives the bound.
+/// exact if `body` has only one member. If `body` may contain a second member, the maximum ratio gives the bound.
 pub(super) fn decompressed_len_bound(body: &[u8]) -> usize {
     let possible = body.len().saturating_mul(RATIO_MAX);
     let is_single = !body.windows(4).skip(1).any(|start| matches!(start, [0x1f, 0x8b, 8, ..0x20]));

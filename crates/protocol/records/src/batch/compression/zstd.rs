@@ -23,8 +23,8 @@ const LARGE_TABLES_FROM: i32 = 9;
 const DESTINATION_TOO_SMALL: usize = 70usize.wrapping_neg();
 
 thread_local! {
-    /// Creating a context executes `cpuid`, which in a virtual machine can take longer than decoding a batch. One-shot
-    /// decoding resets the context for each frame, and never makes it grow.
+    /// A reused context: creating one executes `cpuid`, which in a virtual machine can take longer than decoding a
+    /// batch. One-shot decoding resets the context for each frame, and never makes it grow.
     static DECODER: RefCell<DCtx<'static>> = RefCell::new(DCtx::create());
 }
 

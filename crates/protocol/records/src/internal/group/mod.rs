@@ -73,7 +73,7 @@ macro_rules! changes {
             /// Reads a record; `None` for an unknown kind, which Kafka skips with a warning.
             ///
             /// # Errors
-            /// A value of a version that is too new, or damage.
+            /// The key or value is malformed, or the value's version is too new.
             pub fn decode(key: &Bytes, value: Option<&Bytes>) -> Result<Option<Change>, DecodeError> {
                 let mut from = Reader::of_record(key.clone());
                 let kind = from.i16("record type")?;

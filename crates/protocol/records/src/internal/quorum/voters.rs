@@ -1,7 +1,7 @@
 //! Voters: replica keys, endpoints and the voter set (KIP-853).
 //!
 //! A voter is a node id *and* the directory its log lives in, so that a node that came back with an empty disk is
-//! not taken for the voter it was. With `kraft.version` 0 voters have no directory id and come from configuration.
+//! not mistaken for the voter it was. With `kraft.version` 0 voters have no directory id and come from configuration.
 
 use std::fmt;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ impl DirectoryId {
     /// No directory known: a voter of a static quorum, or a peer that speaks an old version.
     pub const NONE: DirectoryId = DirectoryId(Uuid::nil());
 
-    /// Whether a directory is named.
+    /// Whether the id is set, that is, not [`DirectoryId::NONE`].
     pub fn is_known(self) -> bool {
         self != DirectoryId::NONE
     }

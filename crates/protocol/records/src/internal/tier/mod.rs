@@ -19,7 +19,7 @@ pub mod stored {
 }
 use stored::{EpochValue, OriginValue, PartitionKey, SegmentKey, SegmentValue, UpdateValue};
 
-/// The topic that holds the catalog.
+/// The topic that holds the *catalog*: the metadata of all remote segments.
 pub const METADATA_TOPIC: &str = "__remote_log_metadata";
 
 const FRAME_VERSION: u32 = 1;
@@ -119,7 +119,7 @@ impl Record {
     /// Decodes a record's value. Returns `None` for a type that says nothing about a segment.
     ///
     /// # Errors
-    /// The bytes are no such record, its version is unknown, or it describes an impossible segment.
+    /// The record is malformed, its version is unknown, or it describes an impossible segment.
     pub fn decode(value: &[u8]) -> Result<Option<Record>, DecodeError> {
         let mut from = Reader::of_record(Bytes::copy_from_slice(value));
         if from.varint("frame version")? != FRAME_VERSION {

@@ -56,8 +56,8 @@ pub enum SegmentState {
     DeleteFinished = 3,
 }
 
-/// The topic that uploaded a segment, if that is not the topic which now has it. Objects of another cluster's topic are
-/// read here, but never deleted.
+/// The topic that originally uploaded a restored or undeleted segment. This cluster reads the objects of another
+/// cluster's topic, but never deletes them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Origin {
     /// The other cluster's key prefix in the same bucket.

@@ -1,6 +1,6 @@
 //! The rules for `allOf`, `anyOf`, `oneOf` and `not`.
 //!
-//! Each branch on the side with fewer of them needs a compatible branch of its own on the other side.
+//! Each branch of the schema with fewer branches must be matched with a distinct, compatible branch of the other.
 
 use std::collections::VecDeque;
 

@@ -1,6 +1,6 @@
 //! Confluent's compatibility rules for JSON Schema: the reader must accept what the writer does, keyword by keyword.
 //!
-//! The rules are neither sound nor complete; `hazards` names what they miss. A pair of subschemas is compared
+//! The rules are neither sound nor complete; `hazards` reports what they miss. A pair of subschemas is compared
 //! once, and counts as compatible while it is being compared, which ends recursion.
 
 mod combined;
@@ -95,7 +95,7 @@ struct Comparison<'a> {
     budget: Budget,
     example_budget: Budget,
     findings: Findings,
-    /// Grows with each incompatibility, also with one that is not reported.
+    /// The number of incompatibilities found, including those that are not reported.
     failures: usize,
     /// Whether this is a trial, as for a branch of `oneOf`: only the verdict is needed, and nothing is reported.
     is_trial: bool,

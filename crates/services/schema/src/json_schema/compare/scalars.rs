@@ -14,7 +14,7 @@ pub(super) struct Bound {
     tightened: &'static str,
 }
 
-/// Returns the lower and the upper bound with these keywords and these stems of kinds.
+/// Builds a lower and an upper `Bound` from their keywords and the prefixes of their incompatibility kinds.
 macro_rules! bounds {
     ($min:literal, $max:literal, $low:literal, $high:literal) => {
         [
@@ -145,8 +145,8 @@ impl Comparison<'_> {
 }
 
 /// Returns the kind of incompatibility, if any, for a change of `multipleOf`. Confluent truncates both divisors to
-/// integers, so it refuses a change from 6 to 0.5. For an old divisor below 1 its behaviour is unknown, and the exact
-/// rule applies.
+/// integers, so it refuses a change from 6 to 0.5. Its behaviour for a writer's divisor below 1 is unknown, so that
+/// case uses exact arithmetic.
 fn multiple_of_change(read: &Limit, written: Option<&Limit>) -> Option<&'static str> {
     let Some(written) = written else { return Some("MULTIPLE_OF_ADDED") };
     let (is_multiple, is_divisor) = match (read.rounded.abs() as u64, written.rounded.abs() as u64) {

@@ -44,7 +44,7 @@ impl Part {
         Part { node, aspect: Aspect::Whole }
     }
 
-    /// Follows references, and replaces a subschema that has one kind of constraint by that.
+    /// Follows references, and replaces a subschema that has only one kind of constraint with that constraint.
     pub(super) fn resolve(mut self, graph: &Graph, budget: &mut Budget) -> Result<Part, Exhausted> {
         loop {
             budget.spend(4)?;

@@ -51,12 +51,12 @@ enum Step {
         max: usize,
     },
     Assert(Anchor),
-    /// Goes on, and if that fails goes forward by this distance.
+    /// Continues with the next step. On backtracking, jumps forward by this distance instead.
     Fork(usize),
     Jump(usize),
     /// Stores the position in a slot.
     Save(usize),
-    /// Takes the text between the positions in this slot and the next.
+    /// A back-reference: matches the text between the positions in this slot and the next.
     Repeated(usize),
     /// Resets the counter of the `Loop` that follows.
     Enter(usize),

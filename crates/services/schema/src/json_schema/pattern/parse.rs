@@ -53,13 +53,13 @@ struct Parser<'a> {
     rest: &'a str,
     properties: &'a mut Properties,
     flags: Flags,
-    /// The first slot of each capturing group, by its number less one and by its name.
+    /// The first slot of each capturing group, indexed by group number minus one. `names` has the slots by group name.
     groups: Vec<usize>,
     names: IndexMap<&'a str, usize>,
     slots: usize,
 }
 
-/// What an escape sequence or a character in brackets stands for.
+/// The meaning of an escape sequence, or of a character in brackets.
 enum Member {
     Char(char),
     /// A table of characters, with whether its complement is meant.
@@ -313,7 +313,7 @@ impl<'a> Parser<'a> {
         }))
     }
 
-    /// Reads `count` hexadecimal digits or some in braces, and the second half of a surrogate pair.
+    /// Reads `count` hexadecimal digits, or any number of them in braces. Also reads a following low surrogate.
     fn code_point(&mut self, count: usize) -> Parsed<char> {
         let invalid = "an invalid hexadecimal escape";
         let digits = if self.take("{") {

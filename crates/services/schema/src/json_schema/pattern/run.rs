@@ -141,7 +141,7 @@ impl Matcher<'_> {
                 let exit = MatchState { step: step + length + 1, at };
                 match self.slots[slot] {
                     rounds if rounds < min => {}
-                    // A round that took nothing would repeat for ever.
+                    // Also exit after a round that consumed no input, which would otherwise repeat for ever.
                     rounds if rounds >= max || self.slots[slot + 1] == at => return Ok(Some(exit)),
                     _ if is_lazy => {
                         self.stack.push(Undo::Round(MatchState { step, at }));

@@ -1,4 +1,4 @@
-//! Converts a syntax tree to the descriptor that Confluent answers for `format=serialized`, byte for byte.
+//! Converts a syntax tree to the descriptor that Confluent returns for `format=serialized`, byte for byte.
 //!
 //! It differs from `protoc`'s: type names stay as written, a label that was not written is absent, the fields
 //! of `oneof`s come first, map entry types come last, and groups are left out.

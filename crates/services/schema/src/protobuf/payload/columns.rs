@@ -1,4 +1,4 @@
-//! Compiles a Protobuf message into a [`crate::Plan`], and reads payloads with it. They must have been validated.
+//! Compiles a Protobuf message into a [`crate::Plan`], and uses the plan to read validated payloads into columns.
 
 use chronik_types::SortedMap;
 

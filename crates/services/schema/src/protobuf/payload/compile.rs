@@ -29,7 +29,7 @@ struct Compiler<'a> {
     /// The messages that have an id and no table yet. A work list replaces recursion, because chains of references have
     /// any length.
     pending: Vec<(MessageId, &'a Message, Syntax)>,
-    /// The index in `Codec::enums`, by that in `Types::enums`.
+    /// Maps an enum's index in `Types::enums` to its index in `Codec::enums`.
     enums: SortedMap<usize, usize>,
 }
 

@@ -189,7 +189,7 @@ impl Decoder<'_> {
     }
 
     fn any(&mut self, url: &str, value: Raw<'_>, depth: usize) -> Result<Option<Json>, Fault> {
-        // With unknown fields it stays in base64, so that none is lost.
+        // A value with unknown fields stays in base64, since decoding would drop those fields.
         let is_valid = |id: &MessageId| {
             self.codec
                 .check(*id, value.bytes(), depth)
@@ -206,7 +206,7 @@ impl Decoder<'_> {
 }
 
 impl Codec {
-    /// Returns the message that the `type_url` of an `Any` names, if the schema or a dependency declares it.
+    /// Returns the message that the `type_url` of an `Any` refers to, if the schema or a dependency declares it.
     pub(super) fn type_of_url(&self, url: &str) -> Option<MessageId> {
         self.by_name.get(url.rsplit('/').next()?).copied()
     }

@@ -1,7 +1,7 @@
 //! Converts JSON to a payload, with the fields in the order of their numbers.
 //!
 //! A member may have the field's declared name or its JSON name, and `null` leaves a field out. A member that
-//! is no field is an error, because it is most likely a typing mistake.
+//! matches no field is an error, because it is most likely a typo.
 
 use chronik_types::SortedSet;
 

@@ -192,7 +192,7 @@ impl Codec {
         self.top_level.get(indexes.first().map_or(0, |index| *index as usize)).copied()
     }
 
-    /// Returns the messages that indexes may mean, the one that the stored text has at this position first.
+    /// Returns the messages that `indexes` may refer to. The message at that position in the stored text comes first.
     ///
     /// Writers that work from a descriptor count a map's entry type among the nested messages, at the place of
     /// its field, and the stored text has lost that place. Writers that work from a text never count it.
@@ -233,7 +233,7 @@ impl MessageType {
         self.fields.binary_search_by_key(&number, |field| field.number).ok()
     }
 
-    /// Returns a field that a well-known type or a map's entry has, unless the schema declares that type otherwise.
+    /// Returns a standard field of a well-known type or a map entry. Fails if the schema redefines the type without it.
     fn field(&self, number: u32) -> Result<&FieldType, Fault> {
         let position = self
             .position(number)
@@ -255,7 +255,7 @@ impl FieldType {
         matches!(self.cardinality, Cardinality::Repeated | Cardinality::Packed)
     }
 
-    /// Returns whether several values may share one length. Parsers accept that whatever the schema says.
+    /// Returns whether the values may be packed. Parsers accept the packed form even if the schema does not declare it.
     fn is_packable(&self) -> bool {
         self.is_list() && !matches!(self.wire_type, WireType::Delimited | WireType::StartGroup)
     }

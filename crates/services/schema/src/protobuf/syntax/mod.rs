@@ -16,7 +16,7 @@ pub(super) use parser::parse;
 pub(super) use printer::print;
 pub(super) use scanner::{is_word, unescape};
 
-/// The highest field number, which `max` stands for in a range.
+/// The highest field number, which is the value of `max` in a range.
 pub(super) const NUMBER_MAX: i32 = (1 << 29) - 1;
 
 /// The deepest nesting of messages, and of the values of options. `protoc` has the same limit for messages.
@@ -82,7 +82,7 @@ pub(super) enum Label {
 pub(super) enum Type {
     Scalar(Scalar),
     Named(TypeName),
-    /// The key and the value, which is no map itself.
+    /// The types of key and value. The value is never a map itself.
     Map(Scalar, Box<Type>),
 }
 
@@ -127,7 +127,7 @@ const SCALARS: [(Scalar, &str); 15] = [
 #[derive(Clone, Debug)]
 pub(super) struct TypeName {
     pub written: String,
-    /// Set by the linker. A stored schema may name a type that does not exist.
+    /// Set by the linker. It stays `None` if a stored schema refers to a type that does not exist.
     pub target: Option<Symbol>,
 }
 
@@ -383,7 +383,7 @@ impl Setting {
 }
 
 impl Value {
-    /// Returns the text of a value that is no list and no message.
+    /// Returns the value's text, or `None` for a list or a message.
     pub(super) fn scalar(&self) -> Option<&str> {
         match self {
             Value::Text(text) | Value::Number(text) | Value::Word(text) => Some(text),

@@ -37,7 +37,7 @@ impl Field {
     /// Returns `default` and `json_name` in the form of options.
     pub(in crate::protobuf) fn pseudo_options(&self) -> impl Iterator<Item = Setting> {
         let default = self.default.clone().map(|default| match self.kind {
-            // Confluent prints bytes without quotes even if that does not parse again.
+            // Quote a default that would not parse as one word, although Confluent prints such bytes without quotes.
             _ if !is_word(&default) => Value::Text(default),
             Type::Scalar(Scalar::String) => Value::Text(default),
             Type::Scalar(_) => Value::Number(default),
@@ -172,7 +172,7 @@ impl Printer {
         self.end_with_options(field.options.iter().chain(&pseudo_options));
     }
 
-    /// Prints a `oneof`. One without a name prints as nothing, which is how the normal form drops an empty one.
+    /// Prints a `oneof`, unless its name is empty. Normalization removes an empty `oneof` by clearing its name.
     fn oneof(&mut self, oneof: &Oneof) {
         if !oneof.name.is_empty() {
             put!(self, "oneof {} {{", oneof.name);

@@ -106,7 +106,7 @@ impl<'a> Scanner<'a> {
         if word.is_empty() { Err(self.error("expected a name or a number")) } else { Ok(word) }
     }
 
-    /// Reads a decimal or hexadecimal number. Confluent takes a leading zero for decimal, unlike `protoc`.
+    /// Reads a decimal or hexadecimal number. As in Confluent, and unlike `protoc`, a leading zero does not mean octal.
     pub(super) fn integer(&mut self) -> Parsed<i32> {
         let word = self.word()?;
         let (sign, digits) = word.strip_prefix('-').map_or(("", word), |digits| ("-", digits));

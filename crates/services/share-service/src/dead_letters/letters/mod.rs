@@ -1,12 +1,12 @@
-//! Builds the record batches of dead letters from records of the *source*, the partition that the share group reads. No
-//! I/O.
+//! Builds the batches of dead letters (*letters*) for records of the *source*, the partition that the share group
+//! reads. One call of [`make`] is a *round*. No I/O.
 //!
 //! Only a record that the group can have received gets a letter: no transaction marker, no offset that compaction has
 //! emptied, and with `read_committed` no aborted record. A letter's size depends on its own record alone.
 //!
-//! No record can keep its letter from being written. A letter may have a *copy* of its record's key, value and headers.
-//! A letter that is too large is compressed. If it still does not fit, or its record cannot be unpacked, it has no copy
-//! and says so in a header.
+//! A letter may have a *copy* of its record's key, value and headers, but the copy never prevents the letter from being
+//! written. A letter that is too large is compressed. If it still does not fit, or its record cannot be decoded, the
+//! copy is omitted, and a header gives the reason.
 
 #[cfg(test)]
 mod tests;
@@ -117,7 +117,7 @@ struct Maker<'a> {
     codec: Codec,
     /// The fallback of the open batch's first letter.
     fallback: Option<Bytes>,
-    /// The offset after that of the latest letter.
+    /// The source offset after the last record that got a letter.
     next: Offset,
 }
 
@@ -129,7 +129,7 @@ pub(super) fn working_bytes(piece: &Piece) -> usize {
     3 * entries.map(|entry| entry.decompressed_bound(DECOMPRESSED_BYTES_MAX)).max().unwrap_or(0)
 }
 
-/// Makes the letters of those offsets in `ranges` that `piece` covers. `piece` begins at the first of them.
+/// Builds the letters for the offsets in `ranges` that `piece` covers. `piece` must begin at the first range's start.
 pub(super) fn make(form: &Form, piece: &Piece, ranges: &[DeadRange]) -> Letters {
     let open = form.new_batch(Codec::None);
     let mut maker = Maker {
@@ -153,7 +153,7 @@ pub(super) fn make(form: &Form, piece: &Piece, ranges: &[DeadRange]) -> Letters 
 
 impl Maker<'_> {
     /// Adds letters without a copy for offsets that retention or DeleteRecords has removed. In a compacted log, an
-    /// offset whose lock merely ran out may never have had a record, so it gets none.
+    /// offset that was not explicitly rejected may have had no record to deliver, so it gets no letter.
     fn add_removed(&mut self, until: Offset, is_compacted: bool) -> Result<(), Stop> {
         for range in self.ranges.iter().filter(|range| !is_compacted || range.cause == Cause::Rejected) {
             for offset in range.first.0..until.min(range.last.next()).0 {
@@ -313,7 +313,7 @@ impl Letter<'_> {
         let Letter { form, offset, range } = self;
         let [partition, at, count] = [form.source.partition.0.into(), offset.0, range.delivery_count.into()]
             .map(|number| number.to_string());
-        // These are values of a header, which readers of the topic compare with those that Kafka's brokers write (KIP-1191).
+        // These texts must equal those that Kafka's brokers write (KIP-1191), since consumers may match on them.
         let message = match range.cause {
             Cause::Rejected => "Offset rejected by client.",
             Cause::Exhausted => "Offset delivery count exceeded the threshold.",
@@ -340,7 +340,7 @@ impl Letter<'_> {
         let own = headers.iter().map(|(name, text)| (name.as_bytes(), Some(text.as_bytes())));
         let headers: Vec<_> = own.chain(copied.map(|header| (header.key, header.value))).collect();
         let key = content.key.or(generated.as_deref().map(str::as_bytes));
-        // Compaction would take a letter without a value for a tombstone.
+        // With a generated key, replace a null value by an empty one, or compaction would treat it as a tombstone.
         let value = content.value.or(generated.as_ref().map(|_| &[][..]));
         work(NewRecord { timestamp: form.now, key, value, headers: &headers })
     }

@@ -1,4 +1,4 @@
-//! Copies a log's files to its future folder, in steps, while the log goes on changing.
+//! Copies a log's files to its future folder, in steps, while the log keeps changing.
 //!
 //! Each step works from a [`CopyPlan`], a snapshot of the log's segments. It first removes from the copy what
 //! retention, compaction or a truncation has changed, and then appends. Every write is synced before the next begins,
@@ -98,7 +98,7 @@ impl CopyPlan {
 
 impl Planned {
     /// Returns the position of the last indexed batch at or before `position`, or 0. An index may be stale after a
-    /// truncation, so the entry counts only if the batch that it names is there.
+    /// truncation, so an entry is trusted only if the batch at its position has the indexed offset.
     fn indexed_batch(&self, files: &Files, log: &dyn File, position: u32) -> io::Result<u32> {
         let position = unless_missing(self.files.floor_position_in_file(files, position))?.unwrap_or(0);
         let mut bytes = Vec::new();
@@ -146,7 +146,7 @@ impl FutureLog {
         share.checked_div(planned.size.into()).map_or(next, |offsets| last.base.plus(offsets as i64))
     }
 
-    /// The number of bytes that the copy lacks, or `None` if some of what it has must be copied again.
+    /// Returns the number of bytes left to copy, or `None` if part of the existing copy must be copied again.
     pub fn missing_bytes(&self, plan: &CopyPlan) -> Option<u64> {
         let kept = &self.segments[self.expired(plan)..];
         let is_prefix = self.is_loaded
@@ -216,8 +216,8 @@ impl FutureLog {
         Ok(Copied { bytes, is_complete: true })
     }
 
-    /// Makes all other files equal to the log's: those of unfinished segments, the leader epochs, and batches that were
-    /// set aside. Only differences are written. Returns the number of bytes written.
+    /// Copies the files that [`FutureLog::copy`] skips: the indexes of unfinished segments, the leader epochs, and
+    /// saved truncated batches. Only files that differ are written. Returns the number of bytes written.
     ///
     /// # Errors
     /// A file operation fails. The variant says in which of the two directories.
@@ -275,8 +275,8 @@ impl FutureLog {
         self.segments.partition_point(|copied| first.is_none_or(|first| copied.base < first))
     }
 
-    /// Keeps as much of a copied segment as is still equal to the log's, after a restart or a truncation. Two logs that
-    /// have a batch with the same offset and leader epoch are equal before it, so little has to be compared.
+    /// Keeps the prefix of a copied segment that still matches the source after a restart or a truncation. Two logs
+    /// that share a batch (same offset and leader epoch) are equal before that batch, so little has to be compared.
     fn resume(&mut self, at: usize, plan: &CopyPlan) -> Result<(), MoveError> {
         let planned = &plan.segments[at];
         let len = self.segments[at].len;
@@ -323,7 +323,7 @@ impl FutureLog {
         Ok(Some(position))
     }
 
-    /// Durably appends at most `bytes_max` bytes to the copy of segment `at`. Returns how many. Stops early if the
+    /// Durably appends at most `bytes_max` bytes to the copy of segment `at`, and returns the count. Stops early if the
     /// segment is truncated meanwhile.
     fn append(&mut self, at: usize, plan: &CopyPlan, bytes_max: u64) -> Result<u64, MoveError> {
         let planned = &plan.segments[at];
@@ -363,8 +363,8 @@ impl FutureLog {
         Ok(position - start)
     }
 
-    /// Replaces a file of the copy with the log's, atomically, or removes it if the log has none. Returns its length.
-    /// The caller syncs the folder.
+    /// Atomically copies the file `name` from `dir`, or removes the copy if the source file is missing. Returns the
+    /// file's length. The caller syncs the folder.
     fn copy_file(&self, dir: &Path, name: &str) -> Result<u64, MoveError> {
         let from = dir.join(name);
         let to = self.folder.join(name);

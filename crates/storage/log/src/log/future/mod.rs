@@ -3,9 +3,9 @@
 //! The files are copied byte for byte, outside the log's lock ([`copy`]). The last bytes are copied under the lock, and
 //! the same [`Log`] then continues in the new directory ([`switch`]), with all that it holds in memory.
 //!
-//! Kafka continues any `-future` folder that it finds, so the folder is always one that Kafka can trust: it has a topic
-//! id, and its segments are the log's first ones, without a gap. After a crash Kafka recovers them like any log. After
-//! a clean shutdown it would trust them without recovery, so they are hidden from it then ([`FutureLog::park`]).
+//! Kafka resumes copying into any `-future` folder that it finds, so the folder must always be valid for Kafka: it has
+//! a topic id, and its segments are a prefix of the log. After a crash Kafka recovers the segments as usual. After a
+//! clean shutdown Kafka would skip recovery, so a clean shutdown hides the segments from Kafka ([`FutureLog::park`]).
 //!
 //! [`Log`]: super::Log
 
@@ -40,13 +40,13 @@ pub struct FutureLog {
     folder: PathBuf,
     /// Whether the folder has been renamed from its `-future` name to that of a current log.
     is_renamed: bool,
-    /// Whether `segments` describes the folder. That is so once the first step has listed it.
+    /// Whether the folder has been listed into `segments`. The first copy step does that.
     is_loaded: bool,
     /// The copied segments, sorted by base offset.
     segments: Vec<CopiedSegment>,
 }
 
-/// Why a move cannot go on. The variant says which of the two log directories has failed.
+/// An error that stops a move. The variant identifies which of the two log directories has failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum MoveError {
     /// The log's current directory has failed.
@@ -67,7 +67,7 @@ impl FutureLog {
     /// Durably creates an empty future folder for each log, given by name, topic id and any fresh id.
     ///
     /// # Errors
-    /// A folder cannot be created or synced. None is then left, as far as the disk allows.
+    /// A folder cannot be created or synced. All new folders are then removed on a best-effort basis.
     pub fn create_all(
         dir: &LogDir,
         logs: &[(TopicPartition, TopicId, Uuid)],
@@ -77,7 +77,7 @@ impl FutureLog {
             logs.iter()
                 .map(move |(name, _, unique)| dir.path().join(DirName::with_suffix(name, kind, *unique)))
         };
-        // Kafka refuses to start with a future folder that lacks its topic id. So each folder is created under a
+        // Kafka refuses to start if a future folder has no topic id. So each folder is created under a
         // `-delete` name, and renamed when it has the id.
         let prepared: Vec<PathBuf> = paths(DirKind::Deleted).collect();
         let create = || {
@@ -112,7 +112,7 @@ impl FutureLog {
     /// Whether Chronik has not begun copying into the folder, so that any segments in it were written by Kafka.
     ///
     /// # Errors
-    /// The marker of a copy cannot be looked up.
+    /// Checking for the marker file `COPY_MARKER` fails.
     pub fn is_kafkas(&self) -> Result<bool, LogError> {
         let marker = self.folder.join(COPY_MARKER);
         Ok(!self.disk.exists(&marker).context("stat", &marker)?)
@@ -146,8 +146,8 @@ impl FutureLog {
         Ok(deleted)
     }
 
-    /// Prepares the folder for a clean shutdown: the segments get a suffix for which Kafka deletes them, so that it
-    /// copies the log from the start. Chronik takes them back and continues.
+    /// Prepares the folder for a clean shutdown by renaming the segments to `.deleted`. Kafka would delete them and
+    /// copy the log from the start. Chronik renames them back and resumes the copy.
     ///
     /// # Errors
     /// A file operation or the sync of the directory fails.

@@ -1,8 +1,8 @@
 //! Replaces a log's folder with its future folder.
 //!
-//! No rename spans two disks, so there are two: first the copy gets the log's name, then the original is marked as
-//! deleted, which commits the move. Nothing is appended in between. A crash there leaves two equal logs; the copy still
-//! has its marker file, and becomes a future log again ([`LogDir::demote`]). So the partition never has no log.
+//! A rename cannot span two disks, so the switch takes two renames. First the copy gets the log's name. Then the
+//! original is marked as deleted, which commits the move. Nothing is appended in between, so a crash between the
+//! renames leaves two equal logs. The copy still has its marker file, and becomes a future log ([`LogDir::demote`]).
 
 use std::io;
 use std::path::PathBuf;
@@ -19,8 +19,8 @@ use crate::log::Log;
 use crate::log::sync::SyncState;
 
 impl Log {
-    /// Makes the log sync its own files instead of using the journal, or undoes that. While it avoids the journal it
-    /// adds no entries, so the existing ones can be released without the log's lock.
+    /// Sets whether the log syncs its own files instead of using the journal. A log that avoids the journal adds no
+    /// entries to it, so the log's existing entries can be released without the log's lock.
     pub fn avoid_journal(&mut self, is_avoided: bool) {
         self.sync.avoids_journal = is_avoided;
     }
@@ -33,7 +33,7 @@ impl Log {
             && missing.is_some_and(|bytes| bytes <= COPY_STEP_BYTES)
     }
 
-    /// Completes the copy in directory `to`, and continues there. The whole log is durable afterwards. The checkpoint
+    /// Completes the copy in directory `to`, and switches the log to it. The whole log is then durable. The checkpoint
     /// files of `to` must list the log already. `unique` is any fresh id. Blocks.
     ///
     /// Returns the path of the former folder in `from`, for [`LogDir::remove`], if the log had one. Call
@@ -87,7 +87,7 @@ impl Log {
 }
 
 impl FutureLog {
-    /// Durably removes the marker of a copy, after [`Log::switch_to`]. Needs no lock.
+    /// Durably removes the file that marks the folder as an unfinished copy, after [`Log::switch_to`]. Needs no lock.
     ///
     /// # Errors
     /// The marker cannot be removed, or the folder cannot be synced. A deleted folder is not an error.

@@ -1,7 +1,7 @@
 //! Simulated members of classic, consumer and streams groups. They join, commit, leave, crash, freeze and commit
 //! late.
 //!
-//! A slot is a place in the group that one member after another fills until the run ends. A slot with an instance id is
+//! A *slot* is a position in the group: when its member is gone, a new member takes it. A slot with an instance id is
 //! always filled by the same static member. A crashed member may leave a zombie, which was only disconnected and
 //! commits once more much later. The responses are checked by [`one_owner`](crate::invariants::one_owner) and
 //! [`commits_stay`](crate::invariants::commits_stay).

@@ -10,7 +10,7 @@ use crate::client::Session;
 use crate::clients::Clients;
 
 impl Clients {
-    /// Waits until the coordinator says that the group is stable, with as many members as it has slots.
+    /// Waits until the coordinator describes the group as stable, with the expected number of members.
     pub async fn await_stable(&self, group: &Group) {
         loop {
             self.does("describe the group");

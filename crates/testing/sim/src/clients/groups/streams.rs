@@ -1,4 +1,4 @@
-//! Members of a streams group (KIP-1071). They behave like those of the consumer protocol, with active tasks in place
+//! Members of a streams group (KIP-1071). They behave like consumer protocol members, with active tasks in place
 //! of partitions: the topology has one stateful subtopology, which reads the workload's topic.
 
 use chronik_types::{Name, PartitionIndex};

@@ -1,4 +1,4 @@
-//! A `read_committed` consumer. The metadata of each offset commit names the cluster in which it was made.
+//! A `read_committed` consumer. The metadata of each offset commit records the cluster in which it was made.
 
 use chronik_sim_operator::read::{EARLIEST, Fetched, LATEST, NOWHERE, Replica};
 use chronik_sim_operator::wire::{GROUP, check, only};
@@ -56,7 +56,7 @@ impl Consumer {
     }
 }
 
-/// Commits an offset in the cluster `side`, to which `wire` leads.
+/// Commits an offset in the cluster `side`. `wire` must be connected to that cluster.
 ///
 /// # Errors
 /// The coordinator does not answer, or refuses.

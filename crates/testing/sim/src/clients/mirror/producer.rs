@@ -1,4 +1,4 @@
-//! A producer that may be sent to another cluster at any time. A cycle writes one batch, or one transaction.
+//! A producer that may be redirected to another cluster at any time. A cycle writes one batch, or one transaction.
 
 use std::time::Duration;
 

@@ -55,7 +55,8 @@ impl Obstacle {
 }
 
 impl Clients {
-    /// Sets a group's configuration. A broker that knows a topic created afterwards also knows these settings.
+    /// Sets a group's configuration. Metadata is applied in order, so a broker that knows a topic created after this
+    /// call also has these settings.
     pub async fn configure_group(&self, group: &ShareGroup) {
         let rules = group.rules;
         let either = |is_first, first: &str, second: &str| if is_first { first } else { second }.to_owned();
@@ -72,7 +73,7 @@ impl Clients {
         self.set_configs(GROUP_RESOURCE, &group.name, &configs).await;
     }
 
-    /// Sets the quota of the members that have one.
+    /// Sets the `consumer_byte_rate` quota for the client id `LIMITED_CLIENT`.
     pub async fn limit_byte_rate(&self) {
         let entity = EntityData { entity_type: "client-id".into(), entity_name: Some(LIMITED_CLIENT.into()) };
         let rate = OpData { key: "consumer_byte_rate".into(), value: BYTE_RATE, remove: false };
@@ -100,7 +101,7 @@ impl Clients {
         self.create_named_topic(&DEAD_LETTERS.into(), 1, replication_factor, configs).await;
     }
 
-    /// Removes the obstacle, as an operator would who sees the alert.
+    /// Removes the obstacle, as an operator would after seeing the alert.
     pub async fn repair_dead_letter_topic(
         &self,
         obstacle: Obstacle,

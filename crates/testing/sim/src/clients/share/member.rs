@@ -157,7 +157,7 @@ impl Member {
         }
     }
 
-    /// Exchanges one request with a broker that leads one of the member's partitions, or that it has a session with.
+    /// Sends one request to a random broker that leads one of the member's partitions or has a session with the member.
     async fn poll(&mut self, nodes: &SortedMap<NodeId, NodeHandle>) {
         let clients = &self.identity.clients;
         let brokers: SortedSet<NodeId> = self.leaders.values().chain(self.sessions.keys()).copied().collect();

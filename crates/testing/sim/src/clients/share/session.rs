@@ -25,7 +25,7 @@ use crate::world::CLIENTS;
 const OPENS: i32 = 0;
 const CLOSES: i32 = -1;
 
-/// The errors of a fetched partition that Kafka's Java client retries. It throws any other at the application.
+/// The partition errors in a fetch that Kafka's Java client retries. It raises any other error to the application.
 const RETRIED: [ErrorCode; 10] = [
     ErrorCode::NotLeaderOrFollower,
     ErrorCode::ReplicaNotAvailable,

@@ -1,5 +1,5 @@
 //! The consumers and the operator of tiered topics. The [`History`](crate::invariants::tiered::History) checks every
-//! response, and tells them which replicas and offsets there are.
+//! response, and provides these clients with the current replicas and their offsets.
 
 mod operator;
 mod read;

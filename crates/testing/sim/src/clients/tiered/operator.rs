@@ -18,7 +18,7 @@ const TOPIC_RESOURCE: i8 = 2;
 const TIMEOUT_MS: i32 = 1000;
 
 impl Clients {
-    /// Deletes some of the first half of a partition of this client's topic now and then, until stopped.
+    /// Until stopped, sends DeleteRecords at random intervals. Each request deletes up to half of a random partition.
     pub async fn trim(self, history: History) {
         while self.waits(Duration::from_secs(1), Duration::from_secs(10)).await {
             let mut replicas = history.replicas();
@@ -38,8 +38,8 @@ impl Clients {
         }
     }
 
-    /// Switches tiering of this client's topic off and on again until stopped. It either deletes the remote part, or
-    /// stops uploads, and then may recall the remote part.
+    /// Switches tiering of this client's topic off and on again until stopped. Switching off either deletes the remote
+    /// segments or only stops uploads. In the second case the segments may be recalled (downloaded to the brokers).
     pub async fn switch(self, history: History, topic_id: TopicId, local_bytes: &'static str) {
         let on = [
             ("remote.storage.enable", "true"),
@@ -97,7 +97,7 @@ impl Clients {
         }
     }
 
-    /// Sleeps for a random time, or until the clients stop. Returns whether they go on.
+    /// Sleeps for a random time, or until the clients stop. Returns false if the clients are stopping.
     async fn waits(&self, least: Duration, most: Duration) -> bool {
         let until = self.world.now() + self.world.duration(least, most);
         while !self.is_stopping() && self.world.now() < until {
@@ -127,8 +127,8 @@ impl Clients {
                 if answer.error_code == ErrorCode::None {
                     return;
                 }
-                // The controller refuses to switch tiering off while a replica is out of sync, or lacks records that
-                // the others keep locally.
+                // The controller refuses to switch tiering off while a replica is out of sync, or is missing records
+                // that other replicas keep locally.
                 if answer.error_code == ErrorCode::PolicyViolation {
                     return journal::note(&format!("{values:?} is refused: {answer:?}"));
                 }

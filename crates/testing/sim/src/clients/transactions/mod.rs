@@ -1,4 +1,4 @@
-//! Transactional producers of both transaction protocols (`is_newer` selects KIP-890's). They write to several
+//! Transactional producers. They use the KIP-890 protocol if `is_newer`, and else the older one. They write to several
 //! partitions, commit, abort, abandon transactions, send late batches, and carry on after being fenced. [`copy`] adds
 //! consume-transform-produce, and [`offsets`] tests offset expiry.
 //!
@@ -88,7 +88,7 @@ impl Producer {
         match before.write(self.any_of(partitions), &[(id, 0)]).await {
             // The batch arrived before the marker, and is aborted with the rest.
             Ok(()) if !self.is_newer => self.sequences = before.sequences,
-            // The batch may still arrive, and the older protocol cannot tell it from one of the next transaction.
+            // Start over: the batch may still arrive, and the older protocol would add it to the next transaction.
             Err(Stop::Again) if !self.is_newer => return None,
             _ => {}
         }

@@ -1,7 +1,8 @@
-//! Offsets in transactions, and their expiry: an offset stays while an open transaction is about to replace it.
+//! Transactional offset commits. Checks that a committed offset never expires while an open transaction has a pending
+//! commit for the same partition.
 //!
 //! Otherwise an abort would leave the group without any offset, and compaction would keep the tombstone instead of the
-//! transaction's record, which lies before it (`OffsetMetadataManager.cleanupExpiredOffsets`).
+//! transaction's earlier record (`OffsetMetadataManager.cleanupExpiredOffsets`).
 
 use std::time::Duration;
 

@@ -50,7 +50,7 @@ impl History {
     }
 
     /// Checks that the broker on the host `from` may refuse an idempotent producer's next sequence number. A deposed
-    /// leader may, since it lacks what its successor took. Real clients never go back to a lower leader epoch (KIP-320).
+    /// leader may, since it has not seen the new leader's batches. Real clients never return to one (KIP-320).
     ///
     /// # Errors
     /// The broker is the current leader, and no record was ever lost or left behind.

@@ -1,4 +1,4 @@
-//! What is committed in a cluster stays there, whatever its source does. A copy is truncated only during a recovery
+//! A cluster keeps its committed records, whatever its mirror source does. A copy is truncated only during a recovery
 //! that the operator has requested, and only where it differs from its source.
 
 use std::time::Duration;

@@ -1,6 +1,6 @@
-//! No producer id is given out by both clusters, because the batches of one producer would be mistaken for duplicates
-//! of the other's. No topic id returns to a cluster that has deleted it, since an offline replica or the tier's catalog
-//! would revive its records.
+//! The two clusters never allocate the same producer id. Otherwise one producer's batches would be mistaken for the
+//! other's duplicates. A cluster never reuses the id of a topic that it has deleted. Otherwise an offline replica or
+//! the tiered storage catalog would bring the deleted records back.
 
 use chronik_types::{ProducerId, TopicId};
 

@@ -71,7 +71,7 @@ pub struct History {
     pub starts_late: bool,
     /// Whether the operator has accepted that a copy lacks tombstones and markers.
     pub accepts_gaps: bool,
-    /// Whether a cluster has lost a committed marker. Nothing ends its transaction then, as in Kafka.
+    /// Whether a cluster has lost a committed transaction marker. The transaction then stays open, as in Kafka.
     pub has_lost_marker: bool,
     /// The largest skew that any clock has had.
     pub skew: Duration,
@@ -95,7 +95,7 @@ pub struct History {
     filled: SortedMap<Key, Offset>,
     /// The serial numbers of the records that a replica has ever had.
     held: SortedSet<(Key, usize)>,
-    /// The offset of the last record of the first batch that had any.
+    /// The offset of the last record in each partition's first non-empty batch.
     first_held: SortedMap<Key, Offset>,
     /// The highest log start offset that a partition had while it accepted writes.
     trimmed: SortedMap<Origin, Offset>,

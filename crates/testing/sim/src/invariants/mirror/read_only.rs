@@ -1,5 +1,5 @@
-//! Only its source changes a mirrored partition: nobody else appends to it, and nobody moves its start. Within a leader
-//! epoch, a partition is either mirrored or not.
+//! A mirrored partition changes only by following its source: no client appends to it or moves its log start offset. A
+//! partition starts or stops being mirrored only together with a leader epoch bump.
 
 use chronik_types::NodeId;
 
@@ -36,7 +36,7 @@ pub(super) fn check_start(
     term: Term,
 ) -> Result<(), Violation> {
     let start = log.view.log_start;
-    // `--from` names a time, and the first record at that time may be anywhere in the first batch that was copied.
+    // `--from` takes a timestamp, so the log may start at any record within the first batch that was copied.
     let first = history.filled.get(&key).max(history.first_held.get(&key));
     let is_left_out = history.starts_late && first.is_some_and(|first| start <= *first);
     let allowed = history.trimmed.entry(origin).or_default();

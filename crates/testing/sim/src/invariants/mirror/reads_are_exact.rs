@@ -1,6 +1,6 @@
-//! Once the clusters have settled, a consumer of committed records gets exactly those of its cluster's lineage. In a
-//! compacted topic it gets some of them, and ends with the same value for each key. The exception is a record that the
-//! source had compacted away before it was copied, if the newer record with that key was lost in a failover.
+//! Once the clusters have settled, a `read_committed` consumer gets exactly the committed records of its cluster. In a
+//! compacted topic it gets a subset that has the same final value for each key. There is one exception: a record may be
+//! missing if the source compacted it away before it was copied, and a failover then lost the key's newer record.
 
 use chronik_sim_operator::Found;
 use chronik_types::{Offset, PartitionIndex, SortedMap};

@@ -1,5 +1,5 @@
-//! The remote segments according to the committed records of `__remote_log_metadata`. It shares only the decoding with
-//! the brokers' catalog, so that it does not share their mistakes.
+//! Tracks the remote segments by replaying the committed records of `__remote_log_metadata`. This model shares only the
+//! record decoder with the brokers' catalog, so that it does not repeat their bugs.
 
 use chronik_broker::Node;
 use chronik_replica::view::ReplicaView;
@@ -11,19 +11,19 @@ use super::log::committed;
 use crate::invariants::share::Entry;
 use crate::invariants::share::entries;
 
-/// The length of a segment id as text, and that of the offset and the hyphen before it in an object's name.
+/// An object's name begins with an offset and a hyphen (`OFFSET_LEN` bytes), followed by a segment id (`ID_LEN` bytes).
 const ID_LEN: usize = 22;
 const OFFSET_LEN: usize = 21;
 
 #[derive(Default)]
 pub(super) struct Catalog {
-    /// Every segment that was ever named, by its id as text.
+    /// Every segment that has ever appeared in the topic, keyed by the text form of its id.
     pub(super) segments: SortedMap<String, RemoteSegment>,
     next: SortedMap<PartitionIndex, Offset>,
 }
 
 impl Catalog {
-    /// Applies what a replica has newly committed. Returns the segments that changed state, each with its previous
+    /// Applies a replica's newly committed records. Returns the segments that changed state, each with its previous
     /// state.
     pub(super) fn follow(&mut self, node: &Node, view: &ReplicaView) -> Vec<(SegmentState, RemoteSegment)> {
         let mut changes = Vec::new();
@@ -63,7 +63,7 @@ impl Catalog {
         changes
     }
 
-    /// The finished segments of a partition.
+    /// Returns the segments of a partition that are in the state `CopyFinished`.
     pub(super) fn finished(&self, key: Key) -> impl Iterator<Item = &RemoteSegment> {
         self.segments.values().filter(move |segment| {
             segment.state == SegmentState::CopyFinished
@@ -71,7 +71,7 @@ impl Catalog {
         })
     }
 
-    /// The first offset from `from` on that no finished segment holds.
+    /// Returns the first offset at or after `from` that is not in any finished segment.
     pub(super) fn covered(&self, key: Key, from: Offset) -> Offset {
         let mut ranges: Vec<_> = self.finished(key).map(|segment| (segment.start, segment.end)).collect();
         ranges.sort_unstable();
@@ -84,7 +84,7 @@ impl Catalog {
     }
 }
 
-/// Whether an object holds the state that brokers save for a restore, which the catalog does not name.
+/// Whether an object holds the state that brokers save for a restore. Such objects are not listed in the catalog.
 pub(super) fn is_saved_state(key: &str) -> bool {
     key.contains(".chronik/")
 }

@@ -1,5 +1,5 @@
 //! Every offset from a log's start to its high watermark is local, or in a finished remote segment, on every replica.
-//! That such a segment is valid and has its objects follows from `uploads_are_valid` and `named_before_deleted`.
+//! `uploads_are_valid` and `named_before_deleted` ensure that such a segment is valid and that its objects exist.
 //!
 //! A follower learns of a new log start offset later than its leader. So until the faults have ended, the check begins
 //! at the highest start of any replica.

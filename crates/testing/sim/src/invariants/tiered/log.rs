@@ -17,9 +17,9 @@ pub(super) struct Log {
     pub(super) batches: SortedMap<Offset, Bytes>,
     pub(super) entries: SortedMap<i64, Entry>,
     pub(super) end: Offset,
-    /// The highest start of any replica so far. Records below it may be gone, even where a replica has not learnt that.
+    /// The highest log start offset of any replica so far. Records below it may be gone, whatever a replica reports.
     pub(super) floor: Offset,
-    /// The highest offset that a DeleteRecords request has named.
+    /// The highest offset in any DeleteRecords request so far.
     pub(super) deletable: Offset,
 }
 
@@ -47,7 +47,7 @@ impl Log {
         }
     }
 
-    /// The headers of the batches that hold offsets of a range.
+    /// Returns the headers of the batches that overlap `from..to`.
     pub(super) fn headers(&self, from: Offset, to: Offset) -> impl Iterator<Item = Header<'_>> {
         let first = self.batches.range(..=from).next_back().map_or(from, |(base, _)| *base);
         let headers = self.batches.range(first..).map(|(_, batch)| header(batch));
@@ -70,7 +70,7 @@ impl Log {
         })
     }
 
-    /// The records from an offset on whose transaction, if they have one, is committed.
+    /// Returns the records at or after `from`, except those of open or aborted transactions.
     pub(super) fn visible(&self, from: Offset) -> impl Iterator<Item = (i64, &Content)> {
         self.entries.range(from.0..).filter_map(|(&offset, entry)| match entry {
             Entry::Record(content) if self.is_aborted(offset, content) == Some(false) => {
@@ -80,7 +80,7 @@ impl Log {
         })
     }
 
-    /// Whether compaction may have removed what an offset held.
+    /// Whether compaction is allowed to remove the record or marker at `offset`.
     pub(super) fn is_removable(&self, offset: i64) -> bool {
         self.cleanup == Cleanup::Compact
             && match &self.entries[&offset] {

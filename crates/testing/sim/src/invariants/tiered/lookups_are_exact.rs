@@ -1,5 +1,5 @@
-//! ListOffsets finds the first record at or after a time, and the largest timestamp (KIP-734), among remote records as
-//! among local ones.
+//! ListOffsets finds the first record at or after a timestamp, and the record with the largest timestamp (KIP-734),
+//! whether that record is local or remote.
 
 use chronik_types::{ErrorCode, Offset};
 use chronik_wire::messages::list_offsets_response::ListOffsetsPartitionResponse;
@@ -16,7 +16,7 @@ impl History {
     pub fn looked_up(&self, replica: &Replica, wanted: i64, answer: &ListOffsetsPartitionResponse) {
         let known = &mut *self.lock();
         let log = &known.logs[&replica.key()];
-        // The request names the topic, and may have reached a successor with the same name.
+        // The request identifies the topic by name, so it may have reached a new topic with the same name.
         if answer.error_code.is_retriable()
             || known.is_gone(replica.view.topic_id)
             || log.cleanup == Cleanup::Compact
@@ -30,7 +30,7 @@ impl History {
         let time = log.max_timestamp(offset, Offset(offset.0 + 1)).map(|time| time.0);
         let is_right = match (wanted, is_found) {
             _ if answer.error_code != ErrorCode::None => false,
-            // The largest timestamp may be that of a record that is not committed, or that lies below the start.
+            // The record with the largest timestamp may be uncommitted, or may lie below the log start offset.
             (MAX_TIMESTAMP, _) if offset >= log.end || !is_found => true,
             (MAX_TIMESTAMP, _) => time == Some(answer.timestamp) && largest(high_watermark) <= time,
             (_, true) => {

@@ -1,7 +1,7 @@
 //! The invariants of tiered storage, and the [`History`] that they are checked against.
 //!
-//! After each step of a node, the history copies what its replicas have committed: the batches of the tiered topics and
-//! the records of `__remote_log_metadata`. It therefore knows every record, wherever that is stored later.
+//! After each step of a node, the history copies the newly committed batches of the tiered topics and of
+//! `__remote_log_metadata`. It therefore knows every record, even after the record has left the local disks.
 
 mod catalog;
 mod covered;
@@ -58,10 +58,10 @@ cases! {
 /// A partition of one incarnation of a topic.
 pub type Key = (TopicId, PartitionIndex);
 
-/// What may remove the records of a topic, besides DeleteRecords and switching tiering off.
+/// A topic's cleanup policy. DeleteRecords and disabling tiered storage can remove records under any policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cleanup {
-    /// Nothing.
+    /// Neither retention nor compaction.
     Never,
     /// `retention.bytes`.
     Bytes(u64),
@@ -96,7 +96,7 @@ impl std::fmt::Display for Replica {
     }
 }
 
-/// All that is known about the tiered topics of a run. Clones share it.
+/// Everything that is known about the tiered topics of a run. Clones share the same state.
 #[derive(Clone)]
 pub struct History(Arc<Mutex<Known>>);
 
@@ -107,16 +107,16 @@ struct Known {
     skews_ms: SortedMap<NodeId, Arc<AtomicI64>>,
     /// The latest time that any broker's clock has shown.
     clock_ms: i64,
-    /// The end of each running node's image.
+    /// The end offset of each running node's metadata image.
     image_ends: SortedMap<NodeId, Offset>,
     newest: Option<Arc<MetadataImage>>,
-    /// For each topic, the end of the last image in which its tiering was off.
+    /// For each topic, the end offset of the last metadata image in which tiered storage was disabled for it.
     off_until: SortedMap<TopicId, Offset>,
     logs: SortedMap<Key, Log>,
     replicas: SortedMap<(Key, NodeId), Replica>,
     catalog: Catalog,
     latest_upload: Option<(SegmentId, NodeId)>,
-    /// The keys of the objects that others have put into the bucket.
+    /// The keys of the objects in the bucket that do not belong to this cluster.
     foreign: SortedSet<String>,
     cases: Cases,
     /// The first violation that a client found.
@@ -124,7 +124,7 @@ struct Known {
 }
 
 impl History {
-    /// The history of the topics with these names, on the brokers with these clocks.
+    /// Creates an empty history for the topics in `cleanups`. `skews_ms` holds each broker's clock skew.
     pub fn new(
         store: &SimStore,
         cleanups: SortedMap<&'static str, Cleanup>,
@@ -256,7 +256,7 @@ impl Known {
         self.newest.as_ref().is_some_and(|image| image.state.topic(topic).is_none())
     }
 
-    /// Whether a topic has this value of a key in the newest image.
+    /// Whether the topic's config `key` is set to `value` in the newest image.
     fn has_config(&self, topic: &str, key: &str, value: &str) -> bool {
         self.newest.as_ref().is_some_and(|image| has_config(image, topic, key, value))
     }
@@ -278,7 +278,7 @@ impl Known {
         if self.newest.as_ref().is_none_or(|newest| newest.end < image.end) {
             self.newest = Some(Arc::clone(image));
         }
-        // Switching tiering off gives up the records that are not local. Each replica has its own local start, so the
+        // Disabling tiering discards the records that are not local. Each replica has its own local start, so the
         // floor rises to the highest of them.
         let given_up = self.replicas.values().filter(|replica| self.may_be_off(replica.view.topic_id));
         for (key, offset) in
@@ -336,7 +336,7 @@ impl Known {
         Ok(())
     }
 
-    /// Records the state of a replica. Returns whether its start or its local start has changed.
+    /// Records the state of a replica. Returns whether its log start offset or local log start offset has changed.
     fn note_replica(&mut self, mut replica: Replica) -> Result<bool, Violation> {
         let place = (replica.key(), replica.node);
         let starts = |view: &ReplicaView| (view.log_start, view.local_start);

@@ -1,4 +1,4 @@
-//! An object is deleted only if the catalog names its segment, and that segment is not finished or its topic is gone.
+//! An object is deleted only if the catalog lists its segment, and that segment is not finished or its topic is gone.
 //! All other objects must stay, because clusters may share a bucket and object keys contain no cluster id.
 
 use bytes::Bytes;
@@ -9,7 +9,7 @@ use super::{History, Known};
 use crate::invariants::Violation;
 
 impl History {
-    /// Puts somebody else's object into the bucket.
+    /// Adds an object to the bucket that does not belong to this cluster, and must never be deleted.
     pub fn add_foreign(&self, key: String) {
         let mut known = self.lock();
         known.store.objects.insert(&key, Bytes::from_static(b"foreign"));

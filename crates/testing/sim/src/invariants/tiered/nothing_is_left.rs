@@ -1,5 +1,5 @@
-//! Some time after the last fault, nothing is left to do: every closed segment is uploaded, every replica can serve its
-//! log from its own start, and the store holds no orphan of a broken-off upload, an expired segment or a deleted topic.
+//! Some time after the last fault, no work remains. Every closed segment is uploaded, and every replica can serve its
+//! whole log. The store holds no objects left over from interrupted uploads, expired segments or deleted topics.
 
 use std::path::Path;
 

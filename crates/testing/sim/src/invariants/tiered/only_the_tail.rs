@@ -1,4 +1,4 @@
-//! While the store works, a replica that begins empty copies from its leader only what is not uploaded (KIP-1023).
+//! While the store is available, an empty replica fetches only the records that have not been uploaded (KIP-1023).
 
 use chronik_types::{NodeId, Offset, SortedMap};
 

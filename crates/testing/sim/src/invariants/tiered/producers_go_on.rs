@@ -1,4 +1,4 @@
-//! A store that is slow, down or wrong delays no producer: while nothing else fails, every partition keeps committing.
+//! A slow, unavailable or faulty store never delays producers. If nothing else fails, every partition keeps committing.
 
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 //! says that an offset within the log is out of range. With `READ_COMMITTED`, the aborted transactions in the response
 //! hide exactly the aborted records.
 //!
-//! A compacted topic may lack what compaction can remove, but whoever reads all of it ends with the right keys.
+//! Compaction may remove records, but a consumer that reads the whole topic must see each key's latest value.
 
 use chronik_records::batch::BatchIter;
 use chronik_types::{ErrorCode, Offset, SortedMap, SortedSet};
@@ -38,7 +38,7 @@ impl History {
         })
     }
 
-    /// Checks the keys of a consumer that got the records at `delivered` by reading all of a compacted topic's replica.
+    /// Checks that a full read of a compacted replica, which returned the offsets `delivered`, saw each latest value.
     pub fn read_whole(&self, replica: &Replica, delivered: &[i64]) {
         let known = &mut *self.lock();
         let log = &known.logs[&replica.key()];

@@ -1,6 +1,6 @@
-//! A log's start moves only by retention, by DeleteRecords, or to a local start when tiering is switched off. Raising
-//! the start deletes records on all replicas, so the start must never be derived from the files that one replica
-//! happens to have.
+//! The log start offset advances only through retention, through DeleteRecords, or to a local log start offset when
+//! tiering is disabled. Raising it deletes records on all replicas, so it must never be derived from the files that one
+//! replica happens to have.
 
 use chronik_replica::view::ReplicaView;
 use chronik_tier::RemoteSegment;
@@ -36,7 +36,7 @@ fn estimation_error(log: &Log, segments: &[&RemoteSegment]) -> u64 {
     error
 }
 
-/// Checks a replica's start, and raises its log's floor.
+/// Checks a replica's log start offset, and raises `Log::floor` to it.
 pub(super) fn check(known: &mut Known, replica: &Replica) -> Result<(), Violation> {
     let ReplicaView { topic_id, log_start: start, local_start, log_end, .. } = replica.view;
     // The catalog may know of a topic's deletion before the leader does, and the leader then takes its start from the

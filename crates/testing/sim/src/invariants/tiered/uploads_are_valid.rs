@@ -1,12 +1,12 @@
-//! When a segment is finished, its objects exist, it holds only committed offsets, and its leader epochs and its
-//! largest timestamp are those of the log (KIP-405).
+//! When an upload finishes, the segment's objects exist, it holds only committed offsets, and its leader epochs and its
+//! largest timestamp match the log (KIP-405).
 
 use chronik_tier::RemoteSegment;
 
 use super::{Cleanup, Known};
 use crate::invariants::Violation;
 
-/// The objects that every segment has, in Aiven's layout and in that of LocalTieredStorage.
+/// The suffixes of the objects that every segment has, in Aiven's layout and in the `LocalTieredStorage` layout.
 const SUFFIXES: [&[&str]; 2] =
     [&[".log", ".indexes", ".rsm-manifest"], &[".log", ".index", ".timeindex", ".snapshot"]];
 

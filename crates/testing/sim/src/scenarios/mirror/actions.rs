@@ -2,8 +2,8 @@
 //! semicolons.
 //!
 //! A step begins with the cluster that it is for: `source` or `copy`. The rest is a command, a request of
-//! `chronik_sim_operator`, or a keyword of [`Operator::step`]. `{a|b}` is a choice, and any other word in braces is a
-//! value.
+//! `chronik_sim_operator`, or a keyword of [`Operator::step`]. `{a|b}` is a random choice, and any other word in braces
+//! is a placeholder that `Operator::value` fills in.
 
 use std::time::Duration;
 
@@ -236,7 +236,7 @@ impl Operator {
         })
     }
 
-    /// Has a cluster mirror the other, which may have mirrored it before.
+    /// Makes `side` mirror the other cluster. This is a failback if `side` already has the topic.
     fn mirror(&mut self, side: Side) -> Result<Result<()>> {
         if std::mem::replace(&mut self.copy, side) != side {
             self.has_begun = false;
@@ -254,7 +254,7 @@ impl Operator {
         self.step(&format!("copy chronik mirror start m --topic {TOPIC} {options}"))
     }
 
-    /// Sends one application to a cluster, or nearly all.
+    /// Moves one random application to the cluster `side`, or nearly all of them if `is_all` is set.
     fn move_apps(&mut self, side: Side, is_all: bool) {
         let is_copy = self.sites.history.lock().mirrored(side).is_some_and(|of| of.state.is_read_only());
         let apps = &mut self.apps.lock().apps;
@@ -320,7 +320,7 @@ impl Operator {
         clusters[side].later(FAULT[0], FAULT[1], Repair::Network);
     }
 
-    /// Delays all that one cluster sends to the other, for a while.
+    /// Temporarily delays all traffic from the cluster `side` to the other one.
     fn delay_traffic(&mut self, side: Side) {
         let clusters = &mut *self.sites.clusters();
         for from in clusters[side].nodes.values().map(|node| &node.machine.host) {
@@ -339,7 +339,7 @@ impl Operator {
         }
     }
 
-    /// Has all nodes lose records that were committed without a sync.
+    /// Relaxes `flush.messages` and cuts the power to all nodes, so that committed but unsynced records are lost.
     fn lose_writes(&mut self, side: Side) -> Result<()> {
         self.sites.history.lock().may_lose[side] = true;
         self.step("source chronik topic alter orders --set flush.messages=100000").map(drop)?;

@@ -41,7 +41,7 @@ struct Operator {
     sites: Arc<Sites>,
     shells: [Shell; 2],
     apps: Apps,
-    /// The cluster that mirrors, is to mirror, or has mirrored last.
+    /// The mirror's destination cluster. Its mirror may not have started yet, or may already have ended.
     copy: Side,
     /// Whether the cluster `copy` has begun to mirror since it got that role.
     has_begun: bool,
@@ -60,7 +60,7 @@ pub fn run(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
     operate(&sites, tally, actions::features(world), Operator::work)
 }
 
-/// Creates the topic with the options `features`, and has an operator do `work`.
+/// Creates the topic with the options `features`, and then calls `work` with a new operator.
 fn operate(
     sites: &Arc<Sites>,
     tally: &mut Tally,

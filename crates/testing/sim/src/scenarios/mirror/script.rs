@@ -1,14 +1,14 @@
-//! Runs given steps instead of random ones, under the same invariants. No application runs by itself.
+//! Runs scripted steps instead of random ones, under the same invariants. No application runs in the background.
 //!
-//! A line is a step of [`super::actions`] that must succeed, unless it begins with `try`, or one of these:
+//! Each line is a step of [`super::actions`], which may fail only if prefixed with `try`, or one of these steps:
 //!
 //! | step | what it does |
 //! | --- | --- |
 //! | `CLUSTER write PARTITION` | writes one record, without a producer id |
 //! | `CLUSTER begin NUMBER`, `CLUSTER commit NUMBER` | that producer writes one record to partition 0, and commits it |
-//! | `CLUSTER commit-offset PARTITION OFFSET` | commits for the group that is followed |
+//! | `CLUSTER commit-offset PARTITION OFFSET` | commits an offset for the group whose offsets are mirrored |
 //! | `CLUSTER hold NODES` | kills these nodes, and starts all others |
-//! | `CLUSTER delay FROM TO MS` | delays what one node sends to another, for three times as long |
+//! | `CLUSTER delay FROM TO MS` | delays traffic from one node to another by MS, for a period of 3 * MS |
 //! | `offsets-follow` | waits until the copy has that group's offsets |
 
 use std::time::Duration;

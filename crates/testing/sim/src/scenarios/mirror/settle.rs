@@ -1,5 +1,5 @@
-//! The end of a round: the faults end, the operator applies the remedies that failed partitions name, and both clusters
-//! must come to rest with the right records. Then every application must be served again.
+//! Ends a round. The faults stop, and the operator applies the remedy that each failed partition reports. Both clusters
+//! must then settle with the right records, and every application must be served again.
 
 use std::time::Duration;
 
@@ -209,7 +209,7 @@ impl Operator {
         })
     }
 
-    /// Sends each application to a cluster in which it can work, and waits until it has.
+    /// Moves each application to a cluster that can serve it, and waits until each reports a success.
     fn serve(&mut self) -> Result<()> {
         let state = self.state();
         let writable = if state.is_some_and(MirrorState::is_read_only) { 1 - self.copy } else { self.copy };

@@ -13,7 +13,7 @@ use crate::cluster::Tally;
 use crate::journal;
 use crate::world::World;
 
-/// Runs the script that the seed draws.
+/// Runs the random script that is generated from the seed.
 ///
 /// # Errors
 /// Never fails. A violation is returned in the `Ok` value.
@@ -21,7 +21,7 @@ pub fn run(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
     Ok(run_drawn(world, tally, Focus::All))
 }
 
-/// Runs a script that is only about pauses, order by key and schedules, and so costs less.
+/// Runs a cheaper script that exercises only pauses, ordering by key and schedules.
 ///
 /// # Errors
 /// Never fails. A violation is returned in the `Ok` value.
@@ -29,7 +29,7 @@ pub fn run_queues(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
     Ok(run_drawn(world, tally, Focus::Queues))
 }
 
-/// Runs a script that is only about the table of one topic, and so costs less.
+/// Runs a cheaper script that exercises only the table of one topic.
 ///
 /// # Errors
 /// Never fails. A violation is returned in the `Ok` value.
@@ -37,7 +37,7 @@ pub fn run_tables(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
     Ok(run_drawn(world, tally, Focus::Tables))
 }
 
-/// Runs a script that is only about searches by key.
+/// Runs a script that exercises only searches by key.
 ///
 /// # Errors
 /// Never fails. A violation is returned in the `Ok` value.
@@ -68,7 +68,7 @@ pub(crate) fn run_script(world: &World, text: &str) -> Report {
     run_in(world, Script::Given(lines.map(String::from).collect()))
 }
 
-/// Returns the shortest script that was found to fail as the seed does.
+/// Shrinks a failing seed's script, and returns the report of the shortest script found that fails in the same way.
 pub fn shrink(seed: u64, focus: Focus) -> Report {
     journal::begin(false);
     let failed = run_in(&World::new(seed), drawn(seed, focus));

@@ -1,4 +1,4 @@
-//! What one user's commands and clients run on in the simulation.
+//! The simulated `Platform` on which one user's commands and clients run.
 
 use std::net::IpAddr;
 use std::pin::Pin;

@@ -1,4 +1,4 @@
-//! The simulated cluster, as the operator sees its machines.
+//! Implements `Site` for a simulated cluster, so that the random operator can start, stop and damage its nodes.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
@@ -147,7 +147,7 @@ pub(super) fn paths(node: &SimNode) -> Vec<PathBuf> {
     paths.split_off(DIRS.len())
 }
 
-/// Ends the run if a step outside of any tool has failed.
+/// Unwinds with the violation if `outcome` is an error, which ends the run. `Site` methods use this to report one.
 fn or_unwind(outcome: Result<()>) {
     if let Err(violation) = outcome {
         std::panic::resume_unwind(Box::new(format!("{violation:#}")));
@@ -199,7 +199,7 @@ impl Site for SimSite {
     fn stop(&mut self, id: NodeId, is_clean: bool) {
         let mut cluster = self.tools.cluster();
         cluster.held.insert(id);
-        // A node that is still starting ends at once.
+        // A node that is still starting is killed at once.
         if is_clean && cluster.nodes[&id].has_joined() {
             cluster.set_paused(id, false);
             cluster.stop(id);

@@ -1,4 +1,4 @@
-//! The client of the scale scenario: requests that name many partitions, repeated until they succeed.
+//! The client of the scale scenario. It sends requests for many partitions, and retries them until they succeed.
 
 use std::sync::Arc;
 use std::time::Duration;

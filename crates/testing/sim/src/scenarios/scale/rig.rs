@@ -17,7 +17,7 @@ use crate::node::Death;
 use crate::plan::{NodePlan, Plan};
 use crate::world::{CLIENTS, Life, World};
 
-/// FIRST is the controller and a broker. SECOND is the broker that is stopped and killed. LATE joins later.
+/// `FIRST` is the controller and a broker. `SECOND` is the broker that is stopped and killed. `LATE` joins later.
 pub(super) const FIRST: NodeId = NodeId(1);
 pub(super) const SECOND: NodeId = NodeId(2);
 pub(super) const LATE: NodeId = NodeId(3);
@@ -30,7 +30,7 @@ const STEP_MAX: Duration = Duration::from_mins(20);
 /// The simulated time between two evaluations of a condition, which may look at every partition.
 const POLL: Duration = Duration::from_secs(2);
 
-/// What all nodes together have done.
+/// Operation counts, summed over all nodes.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Cost {
     /// Times that a partition was locked.
@@ -90,7 +90,7 @@ fn plan() -> Plan {
     };
     let mut plan =
         Plan { nodes: [FIRST, SECOND, LATE].map(node).into(), is_dynamic: false, ..Plan::single() };
-    // Sizes are the defaults, and the slower kinds of periodic work come round more often.
+    // Use the default sizes, but run the infrequent periodic tasks more often than by default.
     plan.common.retain(|key, _| !key.contains("bytes"));
     for (key, value) in [
         ("log.retention.check.interval.ms", "10000"),
@@ -135,7 +135,7 @@ impl Rig {
         }
     }
 
-    /// Adds what a node has done since the last call.
+    /// Adds a node's operations since the last call to `cost`.
     fn note(&mut self, id: NodeId, on_network_thread: bool) {
         let node = &self.cluster.nodes[&id];
         let now = node.disk.counts();
@@ -273,7 +273,7 @@ impl Rig {
         })
     }
 
-    /// Kills the second broker while the partitions that it leads have a record that the first lacks.
+    /// Kills the second broker while each partition that it leads has a record that the first has not replicated.
     pub(super) fn diverge(&mut self) -> Result<()> {
         let led = self.led_by(SECOND);
         self.cluster.set_paused(FIRST, true);

@@ -1,5 +1,5 @@
-//! What producers were told matches what the partitions committed. Since consumers get exactly the latter
-//! (`reads_are_exact`), they get exactly what was acknowledged.
+//! The producers' acknowledgements match the records that the partitions committed. Consumers get exactly the committed
+//! records (`reads_are_exact`), so they get everything that was acknowledged.
 //!
 //! This also checks the producer state that a replica takes from a remote segment: without it, the replica would accept
 //! a batch twice when it leads.

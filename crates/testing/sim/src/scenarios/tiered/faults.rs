@@ -22,7 +22,7 @@ use crate::store::Condition;
 const MS: Duration = Duration::from_millis(1);
 /// How long a fault waits for the state that it needs, before it is given up.
 const WAIT_MAX: Duration = Duration::from_secs(4);
-/// The bad conditions. A lying store is the likeliest, since work goes on under it.
+/// The store faults to choose from. `Lying` is the likeliest, because the brokers keep working while it lasts.
 const CONDITIONS: [Condition; 8] = {
     use Condition::{Down, Hanging, Lying, Refusing, Slow};
     [Slow, Down, Refusing, Hanging, Lying, Lying, Lying, Lying]
@@ -103,7 +103,7 @@ impl Run {
         Ok(is_replaced.then_some(victim))
     }
 
-    /// Deletes the topic with one replica, usually while that replica is down, and creates it again.
+    /// Deletes the topic `DOOMED`, usually while its only replica is down, and creates it again.
     fn delete_a_topic(&mut self) -> Result<()> {
         let cluster = &mut self.cluster;
         let topic = self.topics.into_iter().find(|topic| topic.name == DOOMED);

@@ -1,7 +1,7 @@
 //! Tiered storage on three brokers, with segments of a few batches. Producers write with and without transactions,
-//! consumers read from every replica, and an operator deletes, moves and reconfigures.
+//! consumers read from every replica, and an operator deletes records, moves replicas and reconfigures topics.
 //!
-//! First only the store fails. Then nodes, disks and the network fail too, uploads are broken off and disks are
+//! First only the store fails. Then nodes, disks and the network fail too, uploads are interrupted and disks are
 //! replaced. Within a bounded time after the last fault nothing is left to upload or delete, and every replica is read
 //! from its start.
 
@@ -33,9 +33,9 @@ use crate::world::World;
 const THINK_TIME: Duration = Duration::from_millis(350);
 const TRANSACTION_THINK_TIME: Duration = Duration::from_millis(1500);
 const READERS: u32 = 2;
-/// How long all goes well at first, so that there are remote segments when the faults begin.
+/// How long the cluster first runs without faults, so that there are remote segments when the faults begin.
 const WARM_UP: Duration = Duration::from_secs(2);
-/// How long the faults go on.
+/// How long faults are injected.
 const FAULT_PHASE: Duration = Duration::from_secs(12);
 /// How long uploads and deletions may take once the cluster has settled.
 const REST_MAX: Duration = Duration::from_secs(30);
@@ -46,7 +46,7 @@ struct Run {
     history: History,
     clients: Clients,
     topics: [Topic; 3],
-    /// What the producers of each topic were told.
+    /// For each topic, the oracles that record the responses to its producers.
     oracles: SortedMap<&'static str, (Oracle, Transactions)>,
     moves: Arc<AtomicU64>,
 }

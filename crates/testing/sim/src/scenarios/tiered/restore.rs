@@ -1,4 +1,4 @@
-//! `chronik tier restore`, as the command runs it: a cluster is lost, and a new one gets its topic from the bucket.
+//! Runs the code of `chronik tier restore`: a cluster is lost, and a new one restores its topic from the bucket.
 //!
 //! In every other run a broker of the new cluster dies meanwhile, and the restore is repeated until it succeeds. Then
 //! every record is read at its old offset, the group has its offset, and the topic takes new records.

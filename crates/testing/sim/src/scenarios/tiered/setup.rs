@@ -39,7 +39,7 @@ const PLAIN: Topic = Topic {
     configs: &[],
 };
 
-/// The topic of every run. Its records are deleted and its replicas are moved.
+/// The topic that every run has. The operator deletes its records and moves its replicas.
 const ORDERS: Topic = Topic { name: TOPIC, partitions: 2, slots: 2, ..PLAIN };
 
 const OTHERS: [Topic; 5] = [
@@ -126,7 +126,7 @@ pub(super) fn plan(world: &World) -> Plan {
         ("chronik.tier.save.interval.ms", "3000"),
         ("chronik.tier.merge.bytes", one_of(&["0", "4096"])),
         ("chronik.tier.replace.delay.ms", &settle_ms),
-        // A run is shorter than the default, and must see the objects of a deleted topic go.
+        // The default is longer than a run, which must check that a deleted topic's objects are removed.
         ("chronik.topic.undelete.ms", if world.seed().is_multiple_of(3) { "1000" } else { "0" }),
         ("min.insync.replicas", "2"),
         ("replica.lag.time.max.ms", one_of(&["600", "2000"])),

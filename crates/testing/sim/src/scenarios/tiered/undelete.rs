@@ -1,8 +1,8 @@
-//! `chronik topic undelete`, as the command runs it: a topic is deleted and brought back, twice.
+//! Runs the code of `chronik topic undelete`: a topic is deleted and brought back, twice.
 //!
 //! The topic is tiered in every other run. One broker misses the last records and the deletion, all nodes may lose
-//! power while the topic is kept, and one restarts during the undelete. Every record must be read at its old offset,
-//! also after a further loss of power, and no trimmed record may return.
+//! power before the undelete, and one restarts during it. Every record must be readable at its old offset, even after
+//! another power loss, and no record that DeleteRecords removed may return.
 
 use std::sync::Arc;
 use std::time::Duration;

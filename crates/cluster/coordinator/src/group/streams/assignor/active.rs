@@ -1,5 +1,5 @@
-//! Distributes tasks over bins (processes, or the threads of one) in proportion to their weights, moving as few as
-//! that allows.
+//! Distributes tasks over bins in proportion to their weights, and moves as few tasks as possible. A bin is a process,
+//! or one thread of a process.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -42,8 +42,8 @@ impl Quotas {
         };
         let mut least: Vec<usize> = bins.iter().map(|bin| total * bin.weight / weight).collect();
         if needed(&least) > tasks {
-            // An earlier round has rounded up other bins than this one would, so not every bin can reach its share.
-            // Require only the same whole number of tasks for each thread.
+            // Rounding in an earlier call gave some bins extra tasks, so too few are left for every bin to reach its
+            // share. Require only the same whole number of tasks for each thread.
             least = bins.iter().map(|bin| total / weight * bin.weight).collect();
         }
         let most = bins.iter().map(|bin| (total * bin.weight).div_ceil(weight)).collect();
@@ -76,7 +76,7 @@ pub(super) fn distribute(tasks: &[&Task], bins: &mut [Bin]) -> Vec<usize> {
             }
         }
     }
-    // The others go to the emptiest bin in turn, which spreads each subtopology over the bins.
+    // Give each remaining task to the emptiest bin, which spreads each subtopology over the bins.
     let rank = |bins: &[Bin], quotas: &Quotas, bin: usize| {
         Reverse((bins[bin].load >= quotas.least[bin], bins[bin].cost(), bin))
     };
@@ -91,9 +91,9 @@ pub(super) fn distribute(tasks: &[&Task], bins: &mut [Bin]) -> Vec<usize> {
     owners.into_iter().map(|owner| owner.unwrap_or_else(&mut next)).collect()
 }
 
-/// Returns the order in which tasks may claim their previous bins. A bin with too many tasks gives up those that come
-/// last: first the tasks whose state is also in a bin with too few, and otherwise the highest partitions, so that it
-/// keeps some tasks of every subtopology.
+/// Returns the order in which tasks may claim their previous bins. An overloaded bin loses the tasks that come last.
+/// Tasks whose state is also in an underloaded bin are sorted last. Otherwise tasks are sorted by partition, so that a
+/// bin keeps some tasks of every subtopology.
 fn keeping_order(tasks: &[&Task], bins: &[Bin], quotas: &Quotas) -> Vec<usize> {
     let mut loads: Vec<usize> = bins.iter().map(|bin| bin.load).collect();
     for claim in

@@ -4,8 +4,8 @@
 //! processes, in proportion to their threads, and then to the threads of each process. In order of priority:
 //!
 //! 1. No process has two replicas of a task.
-//! 2. The members' numbers of active tasks differ by at most one, and so do those of their stateful active tasks.
-//! 3. The replicas of a task are in processes with different values of the rack tags, as far as such exist.
+//! 2. The members' active task counts differ by at most one, and so do their counts of stateful active tasks.
+//! 3. Where possible, the replicas of a task are in processes with different rack tag values.
 //! 4. Standby tasks even out the load.
 //! 5. A task stays where it is, or else goes where most of its state is.
 
@@ -128,7 +128,7 @@ fn distribute_active(tasks: &[Task], bins: &mut [Bin]) -> Vec<usize> {
 }
 
 impl Task {
-    /// Returns the task with the claims of members turned into claims of their bins, the strongest first.
+    /// Returns a copy of the task whose claims refer to bins instead of members, with the strongest claim first.
     fn claimed(&self, bin: impl Fn(usize) -> Option<usize>) -> Task {
         let claims = self.claims.iter().filter_map(|claim| Some(Claim { by: bin(claim.by)?, ..*claim }));
         let mut claims: Vec<Claim> = claims.collect();

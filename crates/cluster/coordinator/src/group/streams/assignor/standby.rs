@@ -1,8 +1,8 @@
 //! Places standby tasks on processes.
 //!
-//! Each replica starts in a process that has the task's state, or else in the best one. It is then moved for as long as
-//! a move spreads the task over more values of the rack tags, or keeps the spread and evens out the load. A placement
-//! that cannot be improved therefore stays as it is.
+//! Each replica starts in a process that has the task's state, or else in the process with the best [`Rank`]. It is
+//! then moved while a move spreads the task over more rack tag values, or keeps the spread and evens out the load. A
+//! placement that cannot be improved therefore stays as it is.
 
 use std::cmp::Reverse;
 
@@ -34,11 +34,11 @@ struct Processes {
     cursor: usize,
 }
 
-/// How good a process is for one more replica of a task; the least is the best.
+/// Ranks a process for one more replica of a task: first by rack tag spread, then by load. Lower is better.
 type Rank = (Reverse<u64>, u64);
 
-/// Returns the processes that have a standby task of each task. `owners` has those of the active tasks, which are
-/// already counted in `bins`.
+/// Returns, for each task, the processes that get a standby replica. `owners` has the process of each active task. The
+/// loads in `bins` already include the active tasks.
 pub(super) fn place(
     tasks: &[Task],
     owners: &[usize],
@@ -111,7 +111,7 @@ impl Processes {
     }
 
     /// Scores how much a replica in `zone` would spread the task. The score has one bit for each rack tag, with the
-    /// first tag as the highest bit, which is set if the zone has a value that no holder has.
+    /// first tag as the highest bit. A bit is set if the zone's value for that tag differs from that of all `holders`.
     fn spread(&self, zone: &Zone, holders: &[usize]) -> Reverse<u64> {
         let bits = zone.tags.iter().enumerate().fold(0, |bits, (tag, value)| {
             let differs = |holder: &usize| self.zones[self.zone_of[*holder]].tags[tag] != *value;
@@ -131,8 +131,8 @@ impl Processes {
         candidates.take(self.window).min().expect("there are more processes than replicas of a task")
     }
 
-    /// Moves each standby task of the processes that `may_give` to a better process, if there is one. Returns whether
-    /// any has moved.
+    /// Moves each standby task to a better process, if there is one and `may_give` accepts the task's current process.
+    /// Returns whether any task has moved.
     fn improve(&mut self, all: &mut [Vec<usize>], may_give: impl Fn(Bin) -> bool) -> bool {
         let mut has_moved = false;
         for holders in all {
