@@ -33,7 +33,7 @@ import org.apache.kafka.streams.kstream.Produced;
  */
 public final class WordCount {
     static final int PARTITIONS = 4, WORDS = 500, WORDS_IN_A_LINE = 5;
-    static final Duration PATIENCE = Duration.ofMinutes(4);
+    static final Duration TIMEOUT = Duration.ofMinutes(4);
     static String boot, lines, counts;
 
     public static void main(String[] args) throws Exception {
@@ -96,8 +96,8 @@ public final class WordCount {
                 if (!told && !records.isEmpty()) System.out.println("counting");
                 told |= !records.isEmpty();
                 if (failed.get() != null) throw failed.get();
-                if (System.nanoTime() - heard > PATIENCE.toNanos())
-                    fail("no count came for " + PATIENCE + "; " + sum(read) + " of " + sum(written) + " words are counted, at " + consumer.assignment().stream()
+                if (System.nanoTime() - heard > TIMEOUT.toNanos())
+                    fail("no count came for " + TIMEOUT + "; " + sum(read) + " of " + sum(written) + " words are counted, at " + consumer.assignment().stream()
                         .map(at -> at + "=" + consumer.position(at)).toList());
             }
             // Whatever was counted twice would come now.

@@ -9,7 +9,7 @@ import time
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 
-PATIENCE = 10
+TIMEOUT_SECONDS = 10
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 UNKNOWN_SERVER_ERROR, REQUEST_TIMED_OUT = -1, 7
 
@@ -19,7 +19,7 @@ class Client:
 
     def __init__(self, bootstrap, user=None, password=None, authority=None):
         self.common = {"bootstrap.servers": bootstrap, "socket.timeout.ms": 4000, "reconnect.backoff.max.ms": 1000,
-                       "topic.metadata.refresh.interval.ms": PATIENCE * 1000, "allow.auto.create.topics": False}
+                       "topic.metadata.refresh.interval.ms": TIMEOUT_SECONDS * 1000, "allow.auto.create.topics": False}
         if user:
             self.common |= {"security.protocol": "SASL_SSL", "sasl.mechanism": "PLAIN", "sasl.username": user,
                             "sasl.password": password, "ssl.ca.location": authority}
@@ -30,13 +30,13 @@ class Client:
     def open(self, own):
         # The flush sends the records, so that they form one batch.
         self.producer = Producer(self.common | own | {
-            "enable.idempotence": True, "message.timeout.ms": PATIENCE * 1000, "linger.ms": 5000,
+            "enable.idempotence": True, "message.timeout.ms": TIMEOUT_SECONDS * 1000, "linger.ms": 5000,
             "compression.type": random.choice(CODECS)})
 
     def begin(self, transactional_id):
         if self.producer is None:
-            self.open({"transactional.id": transactional_id, "transaction.timeout.ms": PATIENCE * 1000})
-            self.producer.init_transactions(PATIENCE)
+            self.open({"transactional.id": transactional_id, "transaction.timeout.ms": TIMEOUT_SECONDS * 1000})
+            self.producer.init_transactions(TIMEOUT_SECONDS)
         self.producer.begin_transaction()
 
     def send(self, topic, partition, *records):
@@ -47,7 +47,7 @@ class Client:
             self.producer.produce(topic, None if value == "-" else bytes.fromhex(value), key, int(partition),
                                   headers={"serial": serial},
                                   on_delivery=lambda error, sent, serial=serial: reports.append((serial, error, sent)))
-        if self.producer.flush(2 * PATIENCE):
+        if self.producer.flush(2 * TIMEOUT_SECONDS):
             raise KafkaException(KafkaError(KafkaError._FATAL, "a record outlasts its timeout"))
         self.results += [f"{serial}:{sent.offset() if sent.offset() is not None else -1}"
                          for serial, error, sent in reports if error is None]
@@ -56,10 +56,10 @@ class Client:
             raise KafkaException(max(errors, key=KafkaError.code))
 
     def commit(self):
-        self.producer.commit_transaction(PATIENCE)
+        self.producer.commit_transaction(TIMEOUT_SECONDS)
 
     def abort(self):
-        self.producer.abort_transaction(PATIENCE)
+        self.producer.abort_transaction(TIMEOUT_SECONDS)
 
     def read(self, topic, group):
         if self.consumer is None:
@@ -68,14 +68,14 @@ class Client:
                 "auto.offset.reset": "earliest", "enable.auto.commit": False, "enable.partition.eof": True,
                 "session.timeout.ms": 6000, "heartbeat.interval.ms": 1000})
             self.consumer.subscribe([topic], on_assign=lambda *_: self.reached.clear())
-        deadline, ends = time.monotonic() + PATIENCE, {}
+        deadline, ends = time.monotonic() + TIMEOUT_SECONDS, {}
         while not ends or any(self.reached.get(partition, -1) < end for partition, end in ends.items()):
             if time.monotonic() > deadline:
                 raise KafkaException(KafkaError(KafkaError._TIMED_OUT, f"it is at {self.reached}, not at {ends}"))
             while (message := self.consumer.poll(0.1)) is not None:
                 self.take(message)
             if ends.keys() != {it.partition for it in self.consumer.assignment()}:
-                ends = {it.partition: self.consumer.get_watermark_offsets(it, PATIENCE)[1]
+                ends = {it.partition: self.consumer.get_watermark_offsets(it, TIMEOUT_SECONDS)[1]
                         for it in self.consumer.assignment()}
         offsets = [TopicPartition(topic, partition, self.reached[partition]) for partition in ends]
         for committed in self.consumer.commit(offsets=offsets, asynchronous=False):

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use chronik_replica::partition::{Acknowledgement, HANDOVER_PAUSE_MAX, Partition, Standing};
+use chronik_replica::partition::{Acknowledgement, BrokerHealth, HANDOVER_PAUSE_MAX, Partition};
 use chronik_runtime::backoff::Backoff;
 use chronik_runtime::wait::WaitOrDeadline;
 use chronik_types::{ErrorCode, LeaderEpoch, Offset};
@@ -96,14 +96,14 @@ impl Cluster {
         Ok(matches!(acknowledgement, Acknowledgement::Now | Acknowledgement::InDoubt))
     }
 
-    fn standing(&self) -> Standing {
+    fn standing(&self) -> BrokerHealth {
         let now = self.env.elapsed();
         let held_ms = (now.as_millis() as u64).saturating_sub(self.holds.first.load(Ordering::Acquire));
         let is_stopping = self.holds.is_stopping.load(Ordering::Acquire);
         // Without the failure detector, a leader is replaced no sooner than in Kafka, so hold only during shutdown.
         let may_hold =
             held_ms < self.options.session_timeout_ms && (is_stopping || self.failure_timeout().is_some());
-        Standing {
+        BrokerHealth {
             now,
             may_be_fenced: self.may_be_fenced(),
             is_returning: self.is_returning(now),

@@ -25,7 +25,7 @@ impl Kubernetes {
     pub(super) fn secret(&self, path: &str, key: &str, environment: &[(String, String)]) -> Result<String> {
         let (namespace, name) = match path.split_once('/') {
             Some((namespace, name)) => (namespace.to_owned(), name),
-            None => (of_account("namespace")?, path),
+            None => (read_account_file("namespace")?, path),
         };
         let secret = self.object(&format!("namespaces/{namespace}/secrets/{name}"), environment)?;
         let pattern =
@@ -66,7 +66,7 @@ impl Kubernetes {
         let host = variable("KUBERNETES_SERVICE_HOST")?;
         let port = variable("KUBERNETES_SERVICE_PORT")?;
         let host = if host.contains(':') { format!("[{host}]") } else { host.clone() };
-        let token = format!("Bearer {}", of_account("token")?);
+        let token = format!("Bearer {}", read_account_file("token")?);
         let ca = format!("{ACCOUNT}/ca.crt");
         let body = Body::empty(Some(&token));
         let trust = SortedMap::from([("ssl.truststore.location", ca.as_str())]);
@@ -81,7 +81,7 @@ impl Kubernetes {
     }
 }
 
-fn of_account(file: &str) -> Result<String> {
+fn read_account_file(file: &str) -> Result<String> {
     let text = fs::read_to_string(format!("{ACCOUNT}/{file}"));
     Ok(text
         .with_context(|| format!("read {ACCOUNT}/{file}: is the service account mounted?"))?

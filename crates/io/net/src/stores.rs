@@ -13,7 +13,7 @@ use crate::clock;
 use crate::jvm::JvmOptions;
 
 /// Where common Linux distributions keep their trusted CA certificates.
-const OF_THE_SYSTEM: &[&str] = &[
+const SYSTEM_CA_FILES: &[&str] = &[
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/pki/tls/certs/ca-bundle.crt",
     "/etc/ssl/ca-bundle.pem",
@@ -21,7 +21,7 @@ const OF_THE_SYSTEM: &[&str] = &[
 ];
 
 /// The files of a key store that is a directory, as Kubernetes mounts a Secret of the type `kubernetes.io/tls`.
-const IN_A_DIRECTORY: [&str; 2] = ["tls.key", "tls.crt"];
+const DIRECTORY_STORE_FILES: [&str; 2] = ["tls.key", "tls.crt"];
 
 /// The stores of one listener or client; `None` where the configuration names none.
 pub struct Stores {
@@ -113,7 +113,7 @@ impl Stores {
         if let Some(store) = &self.trust {
             return work(store);
         }
-        let Some(path) = OF_THE_SYSTEM.iter().find(|path| Path::new(path).exists()) else {
+        let Some(path) = SYSTEM_CA_FILES.iter().find(|path| Path::new(path).exists()) else {
             bail!(
                 "no trusted certificates: set ssl.truststore.location, since this system has none of its own"
             )
@@ -144,7 +144,7 @@ pub fn files(config: &TlsConfig) -> impl Iterator<Item = Arc<str>> {
 
 /// Returns the files of the store at `path`, which may be a directory.
 pub(crate) fn files_at(path: &Arc<str>) -> Vec<Arc<str>> {
-    let within = IN_A_DIRECTORY.map(|name| Arc::<str>::from(format!("{path}/{name}")));
+    let within = DIRECTORY_STORE_FILES.map(|name| Arc::<str>::from(format!("{path}/{name}")));
     if Path::new(&*within[0]).exists() { within.into() } else { vec![Arc::clone(path)] }
 }
 

@@ -221,12 +221,12 @@ impl Partial {
     fn publish(self, root: &Path, key: &str) -> io::Result<()> {
         let path = root.join(key);
         self.file.sync_all()?;
-        self.if_own(|partial| fs::rename(partial, &path))?;
+        self.if_not_replaced(|partial| fs::rename(partial, &path))?;
         path.ancestors().skip(1).take(key.split('/').count()).try_for_each(sync)
     }
 
     /// Runs `work` on `self.path`, or fails if a later upload has replaced the file at that path.
-    fn if_own(&self, work: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
+    fn if_not_replaced(&self, work: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
         let _names = NAMES.lock();
         if fs::metadata(&self.path)?.ino() != self.file.metadata()?.ino() {
             return Err(io::Error::other("a later upload has taken its place"));
@@ -238,7 +238,7 @@ impl Partial {
 impl Drop for Partial {
     fn drop(&mut self) {
         // If this fails, the partial file is deleted later, together with its key.
-        let _ = self.if_own(|partial| fs::remove_file(partial));
+        let _ = self.if_not_replaced(|partial| fs::remove_file(partial));
     }
 }
 

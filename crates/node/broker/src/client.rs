@@ -159,7 +159,7 @@ impl Client {
 
     /// Registers the `wait` of a follower's parked fetch, so that it ends when the next request arrives on this
     /// connection.
-    pub(crate) fn waits_for_more(&self, wait: &Arc<Wait>) {
+    pub(crate) fn wake_on_next_request(&self, wait: &Arc<Wait>) {
         *self.waiting.lock() = Some(Arc::clone(wait));
     }
 }

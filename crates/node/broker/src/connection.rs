@@ -331,7 +331,7 @@ impl Connection {
             self.throttle_for(throttle.duration(), cx);
         }
         let Arrived { request, whole, .. } = arrived;
-        let mut started = if node_configs::are_altered(&request) {
+        let mut started = if node_configs::needs_node_validation(&request) {
             node_configs::start(context, request)
         } else if let Some(whole) = whole
             && !loggers::alters_only_log_levels(&request)

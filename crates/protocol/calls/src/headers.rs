@@ -57,7 +57,7 @@ pub fn is_for_schedule(name: &[u8]) -> bool {
 }
 
 /// Returns the header that `name` is a misspelling of: in another case, or with another separator or none.
-fn resembled(name: &[u8]) -> Option<&'static str> {
+fn misspelt_header(name: &[u8]) -> Option<&'static str> {
     fn letters(name: &[u8]) -> impl Iterator<Item = u8> {
         name.iter().filter(|byte| byte.is_ascii_alphanumeric()).map(u8::to_ascii_lowercase)
     }
@@ -77,7 +77,7 @@ pub fn read<'a>(
     let mut may_mean_a_time = false;
     for (name, value) in headers {
         let Some(at) = NAMES.iter().position(|known| known.as_bytes() == name) else {
-            if let Some(known) = resembled(name) {
+            if let Some(known) = misspelt_header(name) {
                 return Err(format!("its header {known} is misspelt"));
             }
             may_mean_a_time |= [b"deliv", b"delay"]

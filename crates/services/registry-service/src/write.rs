@@ -139,7 +139,8 @@ impl Registry {
             .topic_id(&self.config.topic)
             .ok_or(ErrorCode::UnknownTopicOrPartition)
             .map_err(refused)?;
-        let partition = self.coordinators.replicas.led_by_id(&image, topic, PARTITION).map_err(refused)?;
+        let partition =
+            self.coordinators.replicas.led_partition_by_id(&image, topic, PARTITION).map_err(refused)?;
         let epoch = partition.leader_epoch();
         let end = partition.offsets_in(epoch).map_err(refused)?.log_end;
         if partition.settings().topic.cleanup_delete {

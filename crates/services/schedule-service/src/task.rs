@@ -106,7 +106,8 @@ impl supervisor::Task for Handle {
 async fn lead(handle: &Arc<Handle>, context: Context) -> Result<Infallible, Fault> {
     let schedules = &*handle.schedules;
     let replicas = &schedules.coordinators.replicas;
-    let partition = replicas.led_by_id(&replicas.cluster.image(), handle.topic_id, handle.name.partition);
+    let partition =
+        replicas.led_partition_by_id(&replicas.cluster.image(), handle.topic_id, handle.name.partition);
     let source = &Source::new(replicas, partition.map_err(Fault::Write)?, handle.epoch);
     schedules.running.fetch_add(1, Ordering::Relaxed);
     let _attached = Attached { handle, source };

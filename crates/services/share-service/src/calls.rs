@@ -47,7 +47,7 @@ async fn count_all(
     let group = Name::from(call.group);
     let mut counted = Vec::new();
     for partition in SortedSet::from_iter(call.partitions).into_iter().map(PartitionIndex) {
-        let source = shares.coordinators.replicas.led_by_id(&image, topic, partition);
+        let source = shares.coordinators.replicas.led_partition_by_id(&image, topic, partition);
         if source.and_then(|source| source.check_leads(source.leader_epoch())).is_ok() {
             let key = SharePartitionKey { group: Arc::clone(&group), topic, partition };
             counted.push(async move { (partition.0, count(shares, &key).await) });

@@ -33,7 +33,7 @@ impl Shares {
         let image = self.cluster().image();
         let topic = image.state.topic_named(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?.id;
         let partition = PartitionIndex(partition);
-        let source = self.coordinators.replicas.led_by_id(&image, topic, partition)?;
+        let source = self.coordinators.replicas.led_partition_by_id(&image, topic, partition)?;
         source.check_leads(source.leader_epoch())?;
         let key = SharePartitionKey { group: group.into(), topic, partition };
         self.counts(&key).await.and_then(|_| self.queue(&key)).ok_or_else(not_loaded)

@@ -120,8 +120,9 @@ impl Shares {
     /// Errors: this broker does not lead the partition, or has too many share partitions.
     fn open(self: &Arc<Self>, key: SharePartitionKey, principal: &Name) -> Result<Arc<Queue>, Refusal> {
         let replicas = &self.coordinators.replicas;
-        let source =
-            replicas.led_by_id(&self.cluster().image(), key.topic, key.partition).map_err(refusal)?;
+        let source = replicas
+            .led_partition_by_id(&self.cluster().image(), key.topic, key.partition)
+            .map_err(refusal)?;
         let epoch = source.leader_epoch();
         source.check_leads(epoch).map_err(refusal)?;
         let mut queues = self.queues.lock();

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use chronik_broker_core::coordinators::Coordinators;
 use chronik_replica::partition::Partition;
-use chronik_replica::share::{Clocks, Counts, LogOffsets, Refusal, SharePartition, Tally};
+use chronik_replica::share::{Clocks, Counts, LogOffsets, OutcomeCounts, Refusal, SharePartition};
 use chronik_runtime::env::Env;
 use chronik_runtime::panics::{self, Panic};
 use chronik_runtime::wait::Wait;
@@ -285,7 +285,7 @@ impl Queue {
         if let Some(task) = task {
             task.wake();
         }
-        if let Some(tally) = tally.filter(|tally| *tally != Tally::default()) {
+        if let Some(tally) = tally.filter(|tally| *tally != OutcomeCounts::default()) {
             self.count(tally);
         }
         Some(result)
@@ -309,9 +309,9 @@ impl Queue {
         .await
     }
 
-    fn count(&self, tally: Tally) {
+    fn count(&self, tally: OutcomeCounts) {
         let metrics = &self.coordinators.replicas.metrics.shares;
-        let Tally { accepted, released, rejected, renewed, timed_out, removed } = tally;
+        let OutcomeCounts { accepted, released, rejected, renewed, timed_out, removed } = tally;
         let acknowledged = metrics.acknowledged.iter().zip([accepted, released, rejected, renewed]);
         let others = [(&metrics.lock_timeouts, timed_out), (&metrics.removed, removed)];
         for (counter, count) in acknowledged.chain(others).filter(|(_, count)| *count > 0) {

@@ -303,7 +303,11 @@ impl Tables {
     }
 
     fn led(&self, leadership: Leadership) -> Result<Arc<Partition>, ErrorCode> {
-        self.coordinators.replicas.led_by_id(&self.cluster.image(), leadership.topic, leadership.index)
+        self.coordinators.replicas.led_partition_by_id(
+            &self.cluster.image(),
+            leadership.topic,
+            leadership.index,
+        )
     }
 
     /// Waits until the whole log of a partition is durable, committed and read, so that the outcome of every earlier

@@ -441,7 +441,7 @@ impl<'a> Committer<'a> {
 
     async fn start(&mut self, job: Job) -> Result<(), Failure> {
         let work = self.handle.state.lock().requests.first().cloned();
-        let work = if matches!(job, Job::Verify | Job::Edit) { work } else { None };
+        let work = if matches!(job, Job::Verify | Job::Erase) { work } else { None };
         self.store_entry().await?;
         let is_requested = work.is_some();
         let tables = Arc::clone(self.tables);

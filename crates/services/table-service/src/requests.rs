@@ -59,7 +59,11 @@ impl Requests {
     /// Returns the first request as the committer's machine takes it.
     pub(crate) fn requested(&self) -> Option<Requested> {
         let (request, since) = self.waiting.front()?;
-        Some(if request.work == Work::Verify { Requested::Verify } else { Requested::Edit { since: *since } })
+        Some(if request.work == Work::Verify {
+            Requested::Verify
+        } else {
+            Requested::Erase { since: *since }
+        })
     }
 
     /// Answers the first request.
@@ -86,7 +90,7 @@ mod tests {
         for second in [1, 2] {
             requests.add(&erase, Duration::from_secs(second));
         }
-        assert_eq!(requests.requested(), Some(Requested::Edit { since: Duration::from_secs(1) }));
+        assert_eq!(requests.requested(), Some(Requested::Erase { since: Duration::from_secs(1) }));
         requests.fail_all(&Failure::Replaced);
         requests.add(&erase, Duration::ZERO);
         assert!(

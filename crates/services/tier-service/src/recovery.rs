@@ -146,7 +146,7 @@ impl Tiering {
                     .remove(0)?;
             }
             let end = partition.with_log(|log, _| log.end_offset()).filter(|end| *end <= to);
-            end.map_or(Ok(false), |end| partition.start_behind(epoch, end, &remote, now))
+            end.map_or(Ok(false), |end| partition.start_after_remote(epoch, end, &remote, now))
         };
         if !self.cluster.run_maintenance(catch_up).await? {
             return Err(Failure::Stale);

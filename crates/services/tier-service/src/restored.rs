@@ -30,7 +30,7 @@ impl Job {
         let remote = self.tiering.remote_part(range, last.as_deref()).await?;
         let partition = Arc::clone(&self.partition);
         let now = self.tiering.env().now();
-        let start = move || partition.start_behind(epoch, lineage.end, &remote, now);
+        let start = move || partition.start_after_remote(epoch, lineage.end, &remote, now);
         if self.tiering.cluster.run_maintenance(start).await? { Ok(()) } else { Err(Failure::Stale) }
     }
 }

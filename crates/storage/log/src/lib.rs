@@ -60,7 +60,8 @@ pub use log::{
 };
 pub use options::{LogOptions, ProducerOptions, Tiering};
 pub use producers::{
-    Circumstances, ProducerError, ProducerSummary, REORDERING_MAX, only_open_transactions, open_transactions,
+    ProducerError, ProducerSummary, REORDERING_MAX, SequenceContext, only_open_transactions,
+    open_transactions,
 };
 pub use segment::AbortedSearch;
 pub use set_aside::{SetAside, SetAsideSizes};

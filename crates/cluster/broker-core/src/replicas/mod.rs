@@ -193,7 +193,7 @@ impl Replicas {
     ///
     /// # Errors
     /// `UNKNOWN_TOPIC_ID`, and the errors of [`Replicas::led_partition`].
-    pub fn led_by_id(
+    pub fn led_partition_by_id(
         &self,
         image: &MetadataImage,
         id: TopicId,

@@ -50,7 +50,7 @@ impl Unreplicated {
 
 /// The broker's view of its own membership in the cluster, which applies to all partitions that it leads.
 #[derive(Clone, Copy, Debug)]
-pub struct Standing {
+pub struct BrokerHealth {
     /// The current time on the monotonic clock.
     pub now: Duration,
     /// Whether the controller may have fenced the broker.
@@ -89,7 +89,7 @@ impl Partition {
         &self,
         epoch: LeaderEpoch,
         end: Offset,
-        standing: impl FnOnce() -> Standing,
+        standing: impl FnOnce() -> BrokerHealth,
     ) -> Result<Acknowledgement, ErrorCode> {
         let mut state = self.state.lock();
         let state = &mut *state;
@@ -169,7 +169,7 @@ impl Leading {
         self.in_sync_followers().all(|replica| replica.end >= end)
     }
 
-    fn is_in_doubt(&self, standing: Standing, is_withdrawing: bool) -> bool {
+    fn is_in_doubt(&self, standing: BrokerHealth, is_withdrawing: bool) -> bool {
         let due = self.in_sync_followers().map(Replica::next_fetch_due);
         // Normally all in-sync followers must be silent. If the controller cannot be reached either, one is enough,
         // since the controller may elect that very follower.

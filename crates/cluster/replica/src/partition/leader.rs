@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_log::{AppendError, Appended, Circumstances, Log, REORDERING_MAX};
+use chronik_log::{AppendError, Appended, Log, REORDERING_MAX, SequenceContext};
 use chronik_metadata::cluster::Nodes;
 use chronik_records::batch::{Header, Validated};
 use chronik_runtime::metrics::Metrics;
@@ -257,7 +257,7 @@ impl Partition {
         if !self.dir().takes_appends() {
             return Err(Refusal::Code(ErrorCode::KafkaStorageError));
         }
-        let mut circumstances = sent.map_or_else(Circumstances::default, |sent| Circumstances {
+        let mut circumstances = sent.map_or_else(SequenceContext::default, |sent| SequenceContext {
             predecessor_error: sent.predecessor_error,
             is_new_leader: leading.took_over_at.is_some_and(|at| sent.at < at + REORDERING_MAX),
             may_be_replaced: is_replicated

@@ -53,7 +53,7 @@ use crate::settings::Settings;
 use crate::view::ReplicaView;
 use crate::watch::{PartitionEvent, Watch};
 
-pub use acknowledge::{Acknowledgement, HANDOVER_PAUSE_MAX, Standing};
+pub use acknowledge::{Acknowledgement, BrokerHealth, HANDOVER_PAUSE_MAX};
 pub use caught_up::persist_epochs;
 pub use follower::{CopyError, CopyOutcome, Fetched, Position};
 pub use isr::Proposal;

@@ -69,13 +69,13 @@ impl Partition {
     /// lock.
     ///
     /// Returns false, with nothing done, if the leader epoch or the log's end differs from the given one, or the log
-    /// cannot do that now ([`chronik_log::Log::can_start_behind`]). A leader does it only while it has no local
+    /// cannot do that now ([`chronik_log::Log::can_start_after_remote`]). A leader does it only while it has no local
     /// records, and its high watermark follows when the in-sync replicas have done the same. While a follower fetches
     /// a second copy of its log (see `second_copy.rs`), `end` is the end of that copy.
     ///
     /// # Errors
     /// `Corrupt` if `remote` is not valid. Others have been reported to the log directory.
-    pub fn start_behind(
+    pub fn start_after_remote(
         &self,
         epoch: LeaderEpoch,
         end: Offset,
@@ -96,8 +96,8 @@ impl Partition {
             && let Some(copy) = &mut rare.second_copy
         {
             if remote.end < old.end_offset() {
-                let may = copy.log.end_offset() == end && copy.log.can_start_behind(remote);
-                let done = if may { copy.log.start_behind(remote, now, &permit()) } else { Ok(()) };
+                let may = copy.log.end_offset() == end && copy.log.can_start_after_remote(remote);
+                let done = if may { copy.log.start_after_remote(remote, now, &permit()) } else { Ok(()) };
                 return done.map(|()| may).inspect_err(|error| self.dir().failed(error));
             }
             // The object store has all records of the old log. So the old log itself can skip ahead, and no second copy
@@ -111,7 +111,7 @@ impl Partition {
         let dir = self.dir();
         let bounds = Bounds { start: remote.start, end: Offset::ZERO };
         let lowered = dir.bounds.lower(self.topic_id, self.name.partition, bounds);
-        let done = lowered.and_then(|()| log.start_behind(remote, now, &permit()));
+        let done = lowered.and_then(|()| log.start_after_remote(remote, now, &permit()));
         if let Role::Leader(leading) = &mut state.role {
             log.assign_epoch(epoch);
             state.high_watermark = state.high_watermark.clamp(log.start_offset(), log.end_offset());
@@ -139,6 +139,9 @@ impl PartitionState {
                 log.size_bytes() == 0 && remote.epochs.iter().all(|(other, _)| *other <= epoch)
             }
         };
-        fits_role && self.leader_epoch == epoch && log.end_offset() == end && log.can_start_behind(remote)
+        fits_role
+            && self.leader_epoch == epoch
+            && log.end_offset() == end
+            && log.can_start_after_remote(remote)
     }
 }

@@ -43,7 +43,7 @@ pub struct AppendOptions {
     pub sent: Option<Sent>,
 }
 
-/// The broker's knowledge that affects the check of a client's sequence number ([`chronik_log::Circumstances`]).
+/// The broker's knowledge that affects the check of a client's sequence number ([`chronik_log::SequenceContext`]).
 #[derive(Clone, Copy)]
 pub struct Sent {
     /// The time of the append, on the monotonic clock.

@@ -137,7 +137,7 @@ pub struct Counts {
 
 /// The number of offsets with each outcome, for the node's counters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Tally {
+pub struct OutcomeCounts {
     pub accepted: u64,
     pub released: u64,
     pub rejected: u64,
@@ -167,7 +167,7 @@ pub struct SharePartition {
     /// An estimate of the timestamp of the first record that was never delivered, if there is one.
     unread_since: Option<Millis>,
     dead: u64,
-    tally: Tally,
+    tally: OutcomeCounts,
 }
 
 impl SharePartition {
@@ -207,7 +207,7 @@ impl SharePartition {
             is_write_urgent: false,
             unread_since: None,
             dead: 0,
-            tally: Tally::default(),
+            tally: OutcomeCounts::default(),
         };
         partition.set_rules(rules);
         partition
@@ -277,7 +277,7 @@ impl SharePartition {
     }
 
     /// Returns what has happened since the last call.
-    pub fn take_tally(&mut self) -> Tally {
+    pub fn take_tally(&mut self) -> OutcomeCounts {
         std::mem::take(&mut self.tally)
     }
 

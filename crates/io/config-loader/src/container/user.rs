@@ -69,7 +69,9 @@ pub(super) fn become_owner(dir: &Path, for_new: Option<User>) -> Result<()> {
         };
     }
     let for_new = for_new.map(|usual| if usual.may_write(&found) { usual } else { User::owner_of(&found) });
-    let Some(user) = writer.or(for_new).filter(|user| user.id != ROOT) else { return check_is_roots(dir) };
+    let Some(user) = writer.or(for_new).filter(|user| user.id != ROOT) else {
+        return check_owned_by_root(dir);
+    };
     let error =
         Command::new("/chronik").args(std::env::args_os().skip(1)).uid(user.id).gid(user.group).exec();
     Err(refusal(nearest, user).context(format!("cannot change the user ({error})")))
@@ -77,7 +79,7 @@ pub(super) fn become_owner(dir: &Path, for_new: Option<User>) -> Result<()> {
 
 /// Checks that root owns the files and symlinks by which `dir` was judged to be root's. Otherwise another user could
 /// have planted them to make the node run as root.
-fn check_is_roots(dir: &Path) -> Result<()> {
+fn check_owned_by_root(dir: &Path) -> Result<()> {
     let is_foreign = |path: &&Path| path.symlink_metadata().is_ok_and(|it| it.uid() != ROOT);
     let written = [dir.join(METADATA_LOG), dir.join(META)];
     let links = dir.ancestors().filter(|path| path.is_symlink());

@@ -16,9 +16,9 @@ const ANONYMOUS: &str = "ANONYMOUS";
 /// Checks a listener that the node connects to.
 pub(super) fn check(report: &mut Report<'_>, node: &NodeConfig, stores: Option<&Stores>) {
     let security = report.security;
-    let is_quorums = *report.name == node.listeners.controller_names[0];
-    let listens = !is_quorums || node.is_controller;
-    let key = if is_quorums {
+    let is_quorum_listener = *report.name == node.listeners.controller_names[0];
+    let listens = !is_quorum_listener || node.is_controller;
+    let key = if is_quorum_listener {
         "sasl.mechanism.controller.protocol"
     } else {
         "sasl.mechanism.inter.broker.protocol"
@@ -31,7 +31,7 @@ pub(super) fn check(report: &mut Report<'_>, node: &NodeConfig, stores: Option<&
         );
         report.add(Severity::Risk, text);
     }
-    let is_between_controllers = is_quorums && node.is_controller && !node.is_only_controller();
+    let is_between_controllers = is_quorum_listener && node.is_controller && !node.is_only_controller();
     if is_between_controllers
         && security.protocol.has_sasl()
         && security.sasl.own_mechanism.starts_with("SCRAM")
@@ -53,7 +53,7 @@ pub(super) fn check(report: &mut Report<'_>, node: &NodeConfig, stores: Option<&
     {
         report.add(Severity::Risk, format!("nodes with this trust store would refuse this node: {error:#}"));
     }
-    check_rights(report, node, stores, is_quorums);
+    check_rights(report, node, stores, is_quorum_listener);
 }
 
 fn check_login(sasl: &SaslConfig, listens: bool) -> Result<()> {
@@ -78,7 +78,12 @@ fn check_login(sasl: &SaslConfig, listens: bool) -> Result<()> {
     Ok(())
 }
 
-fn check_rights(report: &mut Report<'_>, node: &NodeConfig, stores: Option<&Stores>, is_quorums: bool) {
+fn check_rights(
+    report: &mut Report<'_>,
+    node: &NodeConfig,
+    stores: Option<&Stores>,
+    is_quorum_listener: bool,
+) {
     let Some((rules, user)) = node.authorizer.as_ref().zip(own_user(report.security, stores)) else { return };
     let is_super =
         |user: &str| rules.super_users.iter().any(|known| known.strip_prefix("User:") == Some(user));
@@ -92,7 +97,7 @@ fn check_rights(report: &mut Report<'_>, node: &NodeConfig, stores: Option<&Stor
     } else {
         "add it on all nodes"
     };
-    if is_quorums && node.is_controller {
+    if is_quorum_listener && node.is_controller {
         // If each node has its own certificate or user, its `super.users` may list only the other nodes, so this is not
         // always an error.
         let sasl = &report.security.sasl;

@@ -21,7 +21,7 @@ const PERIOD: Duration = Duration::from_secs(4);
 /// The minimum packet delay that counts as queueing on the link. The hosts themselves may cause shorter delays.
 const QUEUE_DELAY_MIN: Duration = Duration::from_millis(10);
 /// A link counts as losing packets if more than one in this many arrives out of order.
-const OUT_OF_ORDER_RARITY: u32 = 100;
+const OUT_OF_ORDER_ONE_IN: u32 = 100;
 
 /// The meters of a node's open connections.
 #[derive(Default)]
@@ -99,7 +99,7 @@ impl Period {
     fn limit(&self, round_trip: Duration) -> Option<Limit> {
         if self.waited < self.length * 2 / 3 {
             None
-        } else if self.queued > self.length / 2 || self.out_of_order > self.segments / OUT_OF_ORDER_RARITY {
+        } else if self.queued > self.length / 2 || self.out_of_order > self.segments / OUT_OF_ORDER_ONE_IN {
             Some(Limit::Link)
         } else {
             // Blame the TCP window only if the peer is far away. A near peer is more likely CPU-bound, or a proxy.

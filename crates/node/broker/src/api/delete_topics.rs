@@ -23,7 +23,7 @@ async fn handle(context: RequestContext, request: Request) -> Response {
         request.topic_names.iter().map(|name| TopicRef::Name(name.clone())).collect();
     let mut refused = Vec::new();
     for topic in &request.topics {
-        match one_name(topic) {
+        match to_topic_ref(topic) {
             Ok(topic) => topics.push(topic),
             Err(unclear) => refused.push(unclear),
         }
@@ -65,7 +65,7 @@ fn refusal(context: &RequestContext, topic: &TopicRef) -> Option<DeletedTopic> {
 }
 
 /// Requires exactly one of name and id, since the two could refer to different topics.
-fn one_name(topic: &DeleteTopicState) -> Result<TopicRef, DeletedTopic> {
+fn to_topic_ref(topic: &DeleteTopicState) -> Result<TopicRef, DeletedTopic> {
     let id = topic.topic_id;
     let name: Option<Name> = topic.name.as_ref().map(|name| name.clone());
     let message = match (&name, id) {

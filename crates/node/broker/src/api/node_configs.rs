@@ -67,7 +67,7 @@ impl Change {
 }
 
 /// Whether the request alters the configuration of a node or of all brokers, or may switch a topic's tiering off.
-pub(crate) fn are_altered(request: &Request) -> bool {
+pub(crate) fn needs_node_validation(request: &Request) -> bool {
     let code = ResourceKind::Broker.code();
     match request {
         Request::AlterConfigs(all) => all.resources.iter().any(|one| {
@@ -155,7 +155,7 @@ macro_rules! validate_and_pass_on {
     };
 }
 
-/// Starts a request that came directly from a client, and for which [`are_altered`] holds.
+/// Starts a request that came directly from a client, and for which [`needs_node_validation`] holds.
 pub(crate) fn start(context: RequestContext, request: Request) -> Started {
     use chronik_wire::messages::incremental_alter_configs_request::AlterableConfig;
     match request {
@@ -272,8 +272,8 @@ fn validate(cluster: &Cluster, listener: Listener, change: &Change) -> Result<()
         stored.into_iter().flatten().map(|(key, value)| (key.to_string(), value.to_string())).collect();
     let resource = if name.is_empty() { Resource::AllBrokers } else { Resource::Broker };
     // Setting a key to its current value still counts, because that is how Kafka is told to reload a key store.
-    let concerns_listeners = change.operations.iter().any(|(key, ..)| is_of_listeners(key))
-        || (change.replaces && before.keys().any(|key| is_of_listeners(key)));
+    let concerns_listeners = change.operations.iter().any(|(key, ..)| is_listener_key(key))
+        || (change.replaces && before.keys().any(|key| is_listener_key(key)));
     if change.operations.iter().any(|(key, ..)| &**key == CORDONS) {
         check_cordons(cluster, &before, &apply(resource, &before, change).map_err(refused)?)?;
     }
@@ -353,7 +353,7 @@ fn apply(resource: Resource, before: &Overrides, change: &Change) -> Result<Over
     Ok(after)
 }
 
-fn is_of_listeners(name: &str) -> bool {
+fn is_listener_key(name: &str) -> bool {
     find(Scope::Broker, name)
         .is_some_and(|key| ["listener", "sasl.", "ssl."].iter().any(|start| key.name.starts_with(start)))
 }

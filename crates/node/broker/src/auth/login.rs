@@ -190,8 +190,8 @@ impl Login {
         }
         let now = cluster.env.elapsed();
         if let Some(session) = &state.session {
-            let may_again = session.ends.is_some() && now >= session.again;
-            if !may_again || session.mechanism != mechanism {
+            let may_reauthenticate = session.ends.is_some() && now >= session.again;
+            if !may_reauthenticate || session.mechanism != mechanism {
                 return ErrorCode::IllegalSaslState;
             }
         }

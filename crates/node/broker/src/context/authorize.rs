@@ -66,7 +66,7 @@ impl RequestContext {
         {
             return Verdict { is_allowed: true, ..verdict };
         }
-        match self.registry_topic_behind(action) {
+        match self.registry_topic_for_group(action) {
             Some(name) if verdict.is_allowed => {
                 let writes =
                     decide(Action { operation: Operation::Write, resource: ResourceType::Topic, name });
@@ -78,7 +78,7 @@ impl RequestContext {
 
     /// Returns the schema registry's topic, if the action is Read on the registry's group. That group elects the writer
     /// of the topic, so joining it also needs Write on the topic.
-    fn registry_topic_behind(&self, action: Action<'_>) -> Option<&str> {
+    fn registry_topic_for_group(&self, action: Action<'_>) -> Option<&str> {
         let registry = self.cluster().options.registry.as_ref()?;
         let is_membership = action.resource == ResourceType::Group && action.operation == Operation::Read;
         (is_membership && action.name == &*registry.group).then_some(&*registry.topic)

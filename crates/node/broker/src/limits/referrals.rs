@@ -12,7 +12,7 @@ use chronik_types::{Offset, SortedMap};
 
 /// After a failed referral, the leader serves the consumer for this many times as long as the referral delayed it, but
 /// for at least `SERVED_MIN` and at most `SERVED_MAX`.
-const SERVED_PER_TIME_AWAY: u32 = 10;
+const SERVED_DELAY_FACTOR: u32 = 10;
 const SERVED_MIN: Duration = Duration::from_secs(5);
 const SERVED_MAX: Duration = Duration::from_mins(10);
 /// The most partitions that a connection remembers. The leader serves further partitions itself until there is room.
@@ -44,7 +44,7 @@ impl Referrals {
             Some(Last::Served { until }) if now < until => return false,
             Some(Last::Referred { fetch, offset, at }) if fetch != self.fetch && offset == from => {
                 let away = now.saturating_sub(at).min(delay_max);
-                let until = now + (away * SERVED_PER_TIME_AWAY).clamp(SERVED_MIN, SERVED_MAX);
+                let until = now + (away * SERVED_DELAY_FACTOR).clamp(SERVED_MIN, SERVED_MAX);
                 self.partitions.insert(key, Last::Served { until });
                 return false;
             }

@@ -3,7 +3,7 @@
 //!
 //! A producer has up to five requests in flight. If the broker becomes the leader between two of them, the first is
 //! refused and the second arrives with a gap in its sequence. The log is told of the refusal when it checks the second
-//! batch ([`chronik_log::Circumstances`]). Transactional batches are not tracked, because their transaction is aborted.
+//! batch ([`chronik_log::SequenceContext`]). Transactional batches are not tracked, because their transaction is aborted.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;

@@ -16,7 +16,7 @@ pub(super) struct TableSchemas(pub(super) Arc<Registry>);
 impl TableSchemas {
     /// Whether a version's subject is named `<topic>-<record>`, where `<record>` is the name of a record type in its
     /// schema.
-    fn is_of_record(&self, state: &RegistryState, topic: &str, version: &Arc<Version>) -> bool {
+    fn is_record_subject(&self, state: &RegistryState, topic: &str, version: &Arc<Version>) -> bool {
         let record =
             name::plain(&version.subject).strip_prefix(topic).and_then(|rest| rest.strip_prefix('-'));
         let Some(record) = record.filter(|record| !["key", "value"].contains(record)) else { return false };
@@ -42,7 +42,7 @@ impl TableSchemas {
         let is_of_topic = |version: &&Arc<Version>| {
             subjects.iter().any(|subject| **subject == *version.subject)
                 || name::plain(&version.subject) == by_name
-                || self.is_of_record(state, topic, version)
+                || self.is_record_subject(state, topic, version)
         };
         let all = state.contexts().flat_map(|context| state.identified(context, identifier));
         let all: Vec<_> = all.filter(is_of_topic).collect();
@@ -57,11 +57,16 @@ impl TableSchemas {
     }
 
     /// Returns the latest version of one of the topic's own subjects, in any context. A soft-deleted one counts.
-    fn any_own<'a>(&self, state: &'a RegistryState, topic: &str, part: Part) -> Option<&'a Arc<Version>> {
+    fn latest_of_topic<'a>(
+        &self,
+        state: &'a RegistryState,
+        topic: &str,
+        part: Part,
+    ) -> Option<&'a Arc<Version>> {
         let of_topic =
             state.subjects_of(topic, part).iter().find_map(|subject| state.versions(subject).last());
         let latest = state.subjects(name::ALL_CONTEXTS).filter_map(|(_, versions)| versions.last());
-        of_topic.into_iter().chain(latest.filter(|it| self.is_of_record(state, topic, it))).next()
+        of_topic.into_iter().chain(latest.filter(|it| self.is_record_subject(state, topic, it))).next()
     }
 }
 
@@ -87,7 +92,7 @@ impl SchemaSource for TableSchemas {
                         Ok(version) => version,
                         Err(why) => return Lookup::Unusable(why),
                     },
-                    Named::Own => self.any_own(state, &topic, part),
+                    Named::Own => self.latest_of_topic(state, &topic, part),
                 };
                 match (version, named) {
                     (Some(version), _) if version.has_opaque_payloads() => Lookup::Opaque,

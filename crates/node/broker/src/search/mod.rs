@@ -123,7 +123,8 @@ async fn handle(context: RequestContext, cache: Arc<Cache>, call: SearchRecords)
     for range in &ranges {
         let mut covered = Covered { until: range.from, ..Covered::default() };
         if range.from < range.until && !(has_advanced && search.is_spent()) {
-            let partition = search.cache.replicas.led_by_id(&cluster.image(), topic_id, range.partition);
+            let partition =
+                search.cache.replicas.led_partition_by_id(&cluster.image(), topic_id, range.partition);
             let searched = async { search.cover(partition?, range).await }.await;
             covered = searched.unwrap_or_else(|_| Covered::unreadable(range.from));
             has_advanced = true;

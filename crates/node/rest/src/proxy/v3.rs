@@ -23,8 +23,8 @@ use crate::reply::Reply;
 const RECORDS_MAX: usize = 10_000;
 /// The most different schemas in one request.
 const SCHEMAS_MAX: usize = 16;
-const OF_A_RECORD: &[&str] = &["partition_id", "headers", "key", "value", "timestamp"];
-const OF_A_PART: &[&str] = &[
+const RECORD_MEMBERS: &[&str] = &["partition_id", "headers", "key", "value", "timestamp"];
+const PART_MEMBERS: &[&str] = &[
     "type",
     "data",
     "subject",
@@ -135,7 +135,7 @@ fn encoding(
     let Some(described) = Members::of_v3(record).get(part.name()).map(Members::of_v3) else {
         return Ok(None);
     };
-    described.check(OF_A_PART, unknown)?;
+    described.check(PART_MEMBERS, unknown)?;
     let format = match described.text("type")? {
         Some("BINARY") => return Ok(Some(Ok(Encoding::Binary))),
         Some("STRING") => return Ok(Some(Ok(Encoding::String))),
@@ -174,7 +174,7 @@ fn prepare(
     outgoing: &mut Vec<Outgoing>,
 ) -> Prepared {
     let given = Members::of_v3(record);
-    given.check(OF_A_RECORD, unknown)?;
+    given.check(RECORD_MEMBERS, unknown)?;
     let timestamp = match given.get("timestamp") {
         None => jiff::Timestamp::from_millisecond(clock::now().0).ok(),
         Some(Json::String(text) | Json::Number(text)) => text.parse().ok().or_else(|| from_seconds(text)),

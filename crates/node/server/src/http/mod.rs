@@ -159,7 +159,7 @@ const NAMED_MAX: usize = 20;
 
 /// Runs `work` that grows with the number of replicas. Anybody may ask for it, so it runs for one request at a time,
 /// and without blocking other tasks on this thread.
-async fn in_turn<T>(work: impl FnOnce() -> T) -> T {
+async fn run_exclusively<T>(work: impl FnOnce() -> T) -> T {
     static TURN: Mutex<()> = Mutex::const_new(());
     let _turn = TURN.lock().await;
     scheduler::block_in_place(work)
@@ -168,7 +168,7 @@ async fn in_turn<T>(work: impl FnOnce() -> T) -> T {
 /// Returns a line for each replica that the node cannot serve, or only their number if the request may not see names.
 async fn unserved(node: &Node, request: &Parts, from: IpAddr) -> String {
     let unserved = if node.may_have_many_unserved() {
-        in_turn(|| node.unserved_replicas()).await
+        run_exclusively(|| node.unserved_replicas()).await
     } else {
         node.unserved_replicas()
     };
@@ -223,7 +223,7 @@ async fn in_sync(node: State<Arc<Node>>) -> Response {
 
 async fn can_stop(node: State<Arc<Node>>, Extension(from): Extension<IpAddr>, request: Parts) -> Response {
     let voters = node.voters().await;
-    let obstacles = in_turn(|| node.obstacles_to_stop(&voters)).await;
+    let obstacles = run_exclusively(|| node.obstacles_to_stop(&voters)).await;
     if obstacles.is_empty() {
         return text(StatusCode::OK, "yes\n");
     }

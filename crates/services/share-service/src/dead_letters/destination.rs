@@ -121,7 +121,7 @@ impl Destination {
         batch: Bytes,
     ) -> Result<(), ErrorCode> {
         let env = &replicas.cluster.env;
-        let partition = replicas.led_by_id(&replicas.cluster.image(), self.topic, self.index)?;
+        let partition = replicas.led_partition_by_id(&replicas.cluster.image(), self.topic, self.index)?;
         // Validation also applies the topic's compression and timestamp type.
         let options = partition.settings().validate_options(env.now());
         let validated = match validate_if_quick(&batch, &options).transpose() {

@@ -61,7 +61,7 @@ pub enum Requested {
     Verify,
     /// An erasure, requested at the elapsed time `since`. It starts only after a round that began since then, so that
     /// it covers the records that were produced before the request.
-    Edit {
+    Erase {
         since: Duration,
     },
 }
@@ -113,7 +113,7 @@ pub enum Job {
     Sweep,
     Verify,
     /// An erasure. Rounds wait for it.
-    Edit,
+    Erase,
 }
 
 /// How a [`Job`] has ended.
@@ -129,7 +129,7 @@ enum JobKind {
     Merge,
     Sweep,
     Verify,
-    Edit,
+    Erase,
 }
 
 /// A part of a pass. Every step except `Do` becomes an action only when its turn comes, based on the table's state at
@@ -206,7 +206,7 @@ impl Machine {
 
     /// Whether the running job writes files that replace others.
     pub fn is_merging(&self) -> bool {
-        matches!(self.running, Some((JobKind::Merge | JobKind::Edit, _)))
+        matches!(self.running, Some((JobKind::Merge | JobKind::Erase, _)))
     }
 
     /// Whether the last job of some kind has failed, and is still needed under `plan`.
@@ -217,7 +217,7 @@ impl Machine {
     /// Whether rounds wait for the running job. A merge would bring back the rows that an upsert deletes meanwhile.
     pub fn blocks_rounds(&self, table: &Table) -> bool {
         table.mode == TableMode::Upsert && self.is_merging()
-            || matches!(self.running, Some((JobKind::Edit, _)))
+            || matches!(self.running, Some((JobKind::Erase, _)))
     }
 
     /// Whether no commit of an earlier committer can still succeed. An outside catalog may accept such a commit until
@@ -287,7 +287,7 @@ impl Machine {
                 if matches!(kind, JobKind::Merge | JobKind::Sweep) {
                     self.retries.insert(kind, Retry { backoff, at });
                 }
-                let cleanup = matches!(kind, JobKind::Merge | JobKind::Edit)
+                let cleanup = matches!(kind, JobKind::Merge | JobKind::Erase)
                     .then_some(Step::Do(Action::ListUncommitted));
                 // Another engine may have expired the snapshots that the job was reading.
                 self.insert(self.check_unchanged().into_iter().chain(cleanup));
@@ -333,7 +333,7 @@ impl Machine {
             is_sweep_due.then_some(Job::Sweep),
             match input.requested {
                 Some(Requested::Verify) => Some(Job::Verify),
-                Some(Requested::Edit { .. }) if !self.owes_round(input) => Some(Job::Edit),
+                Some(Requested::Erase { .. }) if !self.owes_round(input) => Some(Job::Erase),
                 _ => None,
             },
         ];
@@ -344,7 +344,7 @@ impl Machine {
 
     fn owes_round(&self, input: &Input<'_>) -> bool {
         input.is_active
-            && matches!(input.requested, Some(Requested::Edit { since }) if self.last_round < Some(since))
+            && matches!(input.requested, Some(Requested::Erase { since }) if self.last_round < Some(since))
     }
 
     /// Returns the time until the next round, or `None` while there are no rounds.
@@ -396,7 +396,7 @@ impl Job {
             Job::Merge(_) => JobKind::Merge,
             Job::Sweep => JobKind::Sweep,
             Job::Verify => JobKind::Verify,
-            Job::Edit => JobKind::Edit,
+            Job::Erase => JobKind::Erase,
         }
     }
 }

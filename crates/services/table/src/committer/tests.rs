@@ -18,7 +18,7 @@ enum Given {
     SwitchedOff,
     Unmaintained,
     Verification,
-    Edit(bool),
+    Erase(bool),
     JobSucceeds,
     JobFails,
 }
@@ -82,7 +82,7 @@ impl World {
                 Action::Start(Job::Merge(_)) => ("start-merge", Event::Done),
                 Action::Start(Job::Sweep) => ("start-sweep", Event::Done),
                 Action::Start(Job::Verify) => ("start-verify", Event::Done),
-                Action::Start(Job::Edit) => ("start-edit", Event::Done),
+                Action::Start(Job::Erase) => ("start-erase", Event::Done),
             };
             names.push(name);
         }
@@ -116,8 +116,8 @@ fn check(catalog: Catalog, mode: TableMode, script: &[(&[Given], &str)]) {
                 SwitchedOff => world.config.mode = None,
                 Unmaintained => world.config.is_maintained = false,
                 Verification => world.requested = Some(Requested::Verify),
-                Edit(is_wanted) => {
-                    world.requested = is_wanted.then_some(Requested::Edit { since: world.elapsed });
+                Erase(is_wanted) => {
+                    world.requested = is_wanted.then_some(Requested::Erase { since: world.elapsed });
                 }
                 JobSucceeds if machine.is_merging() => {
                     event = Event::JobEnded(JobResult::Changed(Change::default()));
@@ -137,9 +137,9 @@ fn an_edit_follows_a_round_and_holds_up_the_next() {
         TableMode::Append,
         &[
             (&[], "list ingest plan start-sweep 60s"),
-            (&[JobSucceeds, Seconds(1), Edit(true)], "ingest plan start-edit 600s"),
+            (&[JobSucceeds, Seconds(1), Erase(true)], "ingest plan start-erase 600s"),
             (&[Seconds(100)], "600s"),
-            (&[JobFails, Edit(false)], "list ingest plan 60s"),
+            (&[JobFails, Erase(false)], "list ingest plan 60s"),
         ],
     );
 }

@@ -9,7 +9,7 @@ use chronik_types::{ErrorCode, LeaderEpoch, Millis, Offset};
 use super::{Context, Log};
 use crate::disk::File;
 use crate::error::{AppendError, LogError};
-use crate::producers::{Circumstances, Duplicate, ProducerError, marker_in, marker_of};
+use crate::producers::{Duplicate, ProducerError, SequenceContext, marker_in, marker_of};
 use crate::segment::Kind;
 use chronik_records::batch::{EndTxnMarker, Entry, Header, Origin, TimestampType, Validated, Verified};
 
@@ -60,7 +60,7 @@ impl Log {
         origin: Origin,
         now: Millis,
     ) -> Result<Appended, AppendError> {
-        self.append_under(Circumstances::default(), batch, epoch, origin, now)
+        self.append_under(SequenceContext::default(), batch, epoch, origin, now)
     }
 
     /// Like [`Log::append`], but also takes the leader's `circumstances`, which affect the check of the batch's
@@ -70,7 +70,7 @@ impl Log {
     /// As [`Log::append`].
     pub fn append_under(
         &mut self,
-        circumstances: Circumstances,
+        circumstances: SequenceContext,
         batch: &mut Validated,
         epoch: LeaderEpoch,
         origin: Origin,
@@ -162,14 +162,14 @@ impl Log {
     /// If this batch would be treated as a duplicate, returns the first offset and the highest timestamp of the
     /// original.
     pub fn original_of(&self, header: Header<'_>) -> Option<(Offset, Millis)> {
-        let original = self.producers.check(header, self.end, Circumstances::default()).ok()??;
+        let original = self.producers.check(header, self.end, SequenceContext::default()).ok()??;
         Some((original.first_offset, original.timestamp))
     }
 
     /// Whether a client's batch would be refused for a gap in its sequence, given that the producer's previous batch
     /// has just been refused with `error`.
     pub fn lacks_predecessor(&self, header: Header<'_>, error: ErrorCode) -> bool {
-        let circumstances = Circumstances { predecessor_error: Some(error), ..Circumstances::default() };
+        let circumstances = SequenceContext { predecessor_error: Some(error), ..SequenceContext::default() };
         matches!(
             self.producers.check(header, self.end, circumstances),
             Err(ProducerError::PredecessorMissing { .. })
@@ -183,7 +183,7 @@ impl Log {
         header: Header<'_>,
         marker: Option<EndTxnMarker>,
         origin: Origin,
-        circumstances: Circumstances,
+        circumstances: SequenceContext,
     ) -> Result<Option<Duplicate>, AppendError> {
         if !header.has_producer() {
             return Ok(None);

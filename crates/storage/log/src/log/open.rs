@@ -170,7 +170,7 @@ impl Log {
         let remote =
             RemotePart { start: self.start, end: until, epochs: Vec::new(), producer_snapshot: Bytes::new() };
         let permit = Permit::require(Deletion::of_topic(Reason::Damaged, &Name::default(), self.topic_id));
-        self.start_behind(&remote, open.now, &permit)
+        self.start_after_remote(&remote, open.now, &permit)
     }
 
     /// Compares `partition.metadata` with the topic id, and writes it if it is not there.

@@ -158,9 +158,9 @@ impl Log {
         Ok(Some(job))
     }
 
-    /// Whether [`Log::start_behind`] may be called. Returns false while a checkpoint job runs, since the job could
+    /// Whether [`Log::start_after_remote`] may be called. It is false while a checkpoint job runs, since that could
     /// overwrite the new leader epoch checkpoint.
-    pub fn can_start_behind(&self, remote: &RemotePart) -> bool {
+    pub fn can_start_after_remote(&self, remote: &RemotePart) -> bool {
         self.is_tiered() && remote.end >= self.end && !self.checkpoint.is_running
     }
 
@@ -169,14 +169,14 @@ impl Log {
     ///
     /// # Errors
     /// `DiskFull`, after which the log may be empty and end at its start; `Io`, after which the log is poisoned.
-    pub fn start_behind(
+    pub fn start_after_remote(
         &mut self,
         remote: &RemotePart,
         now: Millis,
         permit: &Permit,
     ) -> Result<(), LogError> {
         assert!(
-            remote.is_valid() && self.can_start_behind(remote),
+            remote.is_valid() && self.can_start_after_remote(remote),
             "only a tiered log skips, and only forward"
         );
         self.refuse_if_poisoned()?;

@@ -19,7 +19,7 @@ use by_id::ById;
 use chronik_records::batch::{EndTxnMarker, Entry, Header, OwnedHeader};
 use entry::{NO_SEQUENCE, Producer};
 pub use error::ProducerError;
-pub use sequence::{Circumstances, REORDERING_MAX};
+pub use sequence::{REORDERING_MAX, SequenceContext};
 use sequence::{SequencePosition, Verdict};
 pub use snapshot::{only_open_transactions, open_transactions};
 use transactions::Transactions;
@@ -70,7 +70,7 @@ impl Producers {
         &self,
         header: Header<'_>,
         offset: Offset,
-        circumstances: Circumstances,
+        circumstances: SequenceContext,
     ) -> Result<Option<Duplicate>, ProducerError> {
         let producer_id = header.producer_id();
         let entry = self.entries.get(producer_id);

@@ -17,7 +17,7 @@ pub const REORDERING_MAX: Duration = Duration::from_secs(5);
 
 /// The leader's knowledge that affects the check of a sequence number, beyond the producer state in the log.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Circumstances {
+pub struct SequenceContext {
     /// The retriable error that the producer's previous batch on this connection just failed with. `None` if that batch
     /// did not fail, or has been resent since.
     pub predecessor_error: Option<ErrorCode>,
@@ -50,9 +50,9 @@ pub(super) enum Verdict {
 pub(super) fn decide(
     last: Option<SequencePosition>,
     first: SequencePosition,
-    circumstances: Circumstances,
+    circumstances: SequenceContext,
 ) -> Verdict {
-    let Circumstances { predecessor_error, is_new_leader, may_be_replaced, first_verified } = circumstances;
+    let SequenceContext { predecessor_error, is_new_leader, may_be_replaced, first_verified } = circumstances;
     let predecessor_error =
         if chronik_types::planted!(JudgeBatchAfterRefusal) { None } else { predecessor_error };
     let expected = match last.filter(|last| last.epoch != ProducerEpoch::NONE) {
@@ -88,12 +88,12 @@ mod tests {
 
     #[test]
     fn only_a_batch_behind_a_gap_is_judged_otherwise_than_by_kafka() {
-        let at_rest = Circumstances::default();
+        let at_rest = SequenceContext::default();
         let columns = [
             at_rest,
-            Circumstances { predecessor_error: Some(ErrorCode::KafkaStorageError), ..at_rest },
-            Circumstances { is_new_leader: true, ..at_rest },
-            Circumstances { may_be_replaced: true, ..at_rest },
+            SequenceContext { predecessor_error: Some(ErrorCode::KafkaStorageError), ..at_rest },
+            SequenceContext { is_new_leader: true, ..at_rest },
+            SequenceContext { may_be_replaced: true, ..at_rest },
         ];
         let gap = [OutOfOrder, FULL, MOVED, MOVED];
         let table = [
@@ -114,7 +114,7 @@ mod tests {
         let place = |(epoch, sequence)| SequencePosition { epoch: ProducerEpoch(epoch), sequence };
         for (what, last, first, first_verified, expected) in table {
             let verdict =
-                |column| decide(last.map(place), place(first), Circumstances { first_verified, ..column });
+                |column| decide(last.map(place), place(first), SequenceContext { first_verified, ..column });
             assert_eq!(columns.map(verdict), expected, "{what}");
         }
     }

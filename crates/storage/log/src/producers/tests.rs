@@ -50,7 +50,7 @@ impl Spec {
 fn check(producers: &Producers, spec: &Spec) -> Result<Option<Duplicate>, ErrorCode> {
     let bytes = spec.bytes();
     producers
-        .check(Header::parse(&bytes).unwrap(), Offset(spec.offset), Circumstances::default())
+        .check(Header::parse(&bytes).unwrap(), Offset(spec.offset), SequenceContext::default())
         .map_err(|error| error.code())
 }
 

@@ -133,7 +133,7 @@ impl Fetcher {
             let planned = planned
                 .unwrap_or_else(|| Err("the object store or the leader did not answer in time".to_owned()));
             let made = match planned {
-                Ok(Some(remote)) => job.start_behind(remote).await.map(|()| true),
+                Ok(Some(remote)) => job.start_after_remote(remote).await.map(|()| true),
                 other => other.map(|_| false),
             };
             SkipOutcome { key, epoch: job.epoch, is_needed: skip.is_needed, made }
@@ -300,14 +300,14 @@ impl Job {
         Ok(RemotePart { start, end, epochs, producer_snapshot: indexes.producer_snapshot })
     }
 
-    async fn start_behind(&self, remote: RemotePart) -> Result<(), String> {
+    async fn start_after_remote(&self, remote: RemotePart) -> Result<(), String> {
         let partition = Arc::clone(&self.partition);
         let epoch = self.epoch;
         let end = self.skip.end;
         let env = &self.replicas.cluster.env;
         let to = remote.end;
         let now = env.now();
-        match blocking::run(&**env, move || partition.start_behind(epoch, end, &remote, now)).await {
+        match blocking::run(&**env, move || partition.start_after_remote(epoch, end, &remote, now)).await {
             Ok(true) => {
                 tracing::debug!(
                     partition = %self.partition.name, from = %end, %to,

@@ -4,7 +4,7 @@ use super::Acknowledgement::{AfterDoubt, AfterHandover, InDoubt};
 use super::*;
 
 const NOW: Result<Acknowledgement, ErrorCode> = Ok(Acknowledgement::Now);
-const HEALTHY: Standing = Standing {
+const HEALTHY: BrokerHealth = BrokerHealth {
     now: Duration::ZERO,
     may_be_fenced: false,
     is_returning: false,
@@ -12,10 +12,10 @@ const HEALTHY: Standing = Standing {
     is_stopping: false,
     may_hold: true,
 };
-const FENCED: Standing = Standing { may_be_fenced: true, ..HEALTHY };
-const STOPPING: Standing = Standing { is_stopping: true, ..HEALTHY };
+const FENCED: BrokerHealth = BrokerHealth { may_be_fenced: true, ..HEALTHY };
+const STOPPING: BrokerHealth = BrokerHealth { is_stopping: true, ..HEALTHY };
 /// A standing in which the followers' fetches are a second overdue.
-const SILENT: Standing = Standing { now: Duration::from_secs(1), ..HEALTHY };
+const SILENT: BrokerHealth = BrokerHealth { now: Duration::from_secs(1), ..HEALTHY };
 
 /// A leader in epoch 1 with one record, and `min.insync.replicas=3`.
 fn leader(isr: &[i32]) -> Arc<Partition> {
@@ -25,16 +25,16 @@ fn leader(isr: &[i32]) -> Arc<Partition> {
     leader
 }
 
-fn ask(leader: &Partition, end: i64, standing: Standing) -> Result<Acknowledgement, ErrorCode> {
+fn ask(leader: &Partition, end: i64, standing: BrokerHealth) -> Result<Acknowledgement, ErrorCode> {
     leader.acknowledgement(LeaderEpoch(1), Offset(end), || standing)
 }
 
 #[test]
 fn a_leader_in_doubt_waits_for_all_in_sync_followers() {
-    for standing in [FENCED, SILENT, STOPPING, Standing { is_returning: true, ..HEALTHY }] {
+    for standing in [FENCED, SILENT, STOPPING, BrokerHealth { is_returning: true, ..HEALTHY }] {
         let leader = leader(&[1, 2, 3]);
         assert_eq!(ask(&leader, 1, HEALTHY), NOW);
-        assert_eq!(ask(&leader, 1, Standing { may_hold: false, ..standing }), Ok(InDoubt));
+        assert_eq!(ask(&leader, 1, BrokerHealth { may_hold: false, ..standing }), Ok(InDoubt));
         fetch(&leader, 2, 1, 1, 0).unwrap();
         assert_eq!(ask(&leader, 1, standing), Ok(AfterDoubt));
         fetch(&leader, 3, 1, 1, 0).unwrap();
@@ -67,7 +67,7 @@ fn a_handover_is_ready_when_the_followers_have_what_was_acknowledged_and_expires
     assert!(leader.is_paused(Duration::ZERO));
     leader.begin_handover(HANDOVER_PAUSE_MAX);
     assert!(!leader.is_paused(HANDOVER_PAUSE_MAX), "an announcement that is repeated prolongs only the hold");
-    let expired = Standing { now: Duration::from_secs(6), may_hold: false, ..HEALTHY };
+    let expired = BrokerHealth { now: Duration::from_secs(6), may_hold: false, ..HEALTHY };
     assert_eq!(ask(&leader, 2, expired), Ok(InDoubt));
 }
 

@@ -13,11 +13,11 @@ fn empty() -> Arc<Partition> {
     partition_with(&MemoryDisk::new(1), tiered(true), (*tiered(true).log).clone())
 }
 
-fn start_behind(partition: &Partition, epoch: i32, (from, to): (i64, i64)) -> bool {
+fn start_after_remote(partition: &Partition, epoch: i32, (from, to): (i64, i64)) -> bool {
     let epochs = vec![(LeaderEpoch(1), Offset(0))];
     let remote =
         RemotePart { start: Offset(2), end: Offset(to), epochs, producer_snapshot: Vec::new().into() };
-    partition.start_behind(LeaderEpoch(epoch), Offset(from), &remote, Millis(0)).unwrap()
+    partition.start_after_remote(LeaderEpoch(epoch), Offset(from), &remote, Millis(0)).unwrap()
 }
 
 fn is_remote(partition: &Partition, offset: i64) -> Result<bool, ErrorCode> {
@@ -31,10 +31,10 @@ fn a_follower_keeps_the_leaders_start_until_tiering_is_switched_off() {
     let follower = empty();
     follow(&follower, 3);
     assert!(
-        !start_behind(&follower, 2, (0, 9)) && !start_behind(&follower, 3, (1, 9)),
+        !start_after_remote(&follower, 2, (0, 9)) && !start_after_remote(&follower, 3, (1, 9)),
         "these are out of date"
     );
-    assert!(start_behind(&follower, 3, (0, 9)));
+    assert!(start_after_remote(&follower, 3, (0, 9)));
     let position = Position {
         awaits_epoch_start: true,
         end: Offset(9),
@@ -57,12 +57,12 @@ fn a_follower_keeps_the_leaders_start_until_tiering_is_switched_off() {
 fn a_leader_commits_the_remote_part_when_its_followers_have_reached_its_end() {
     let leader = empty();
     lead(&leader, 3, 1, &[1, 2]);
-    assert!(start_behind(&leader, 3, (0, 5)) && start_behind(&leader, 3, (5, 9)));
+    assert!(start_after_remote(&leader, 3, (0, 5)) && start_after_remote(&leader, 3, (5, 9)));
     fetch(&leader, 2, 3, 5, 0).unwrap();
     assert_eq!((mark(&leader), is_remote(&leader, 4)), (2, Ok(false)));
     fetch(&leader, 2, 3, 9, 0).unwrap();
     assert_eq!((mark(&leader), is_remote(&leader, 4)), (9, Ok(true)));
     append(&leader, &["a"], false).unwrap();
-    assert!(!start_behind(&leader, 3, (10, 20)), "a leader never drops records");
+    assert!(!start_after_remote(&leader, 3, (10, 20)), "a leader never drops records");
     assert_eq!(leader.raise_start(LeaderEpoch(3), &[(Reason::RetentionTime, Offset(10))]), Ok(Offset(9)));
 }

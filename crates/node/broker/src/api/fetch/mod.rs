@@ -55,9 +55,9 @@ const SINCE_FOLLOWERS: i16 = 11;
 /// How long a consumer's fetch pauses, per partition, after a pass over its partitions that found too few bytes. This
 /// is several times the cost of examining a partition, so that a fetch with many partitions cannot keep a thread busy
 /// while it waits for `min_bytes`.
-const REST_PER_PARTITION: Duration = Duration::from_micros(4);
+const PAUSE_PER_PARTITION: Duration = Duration::from_micros(4);
 /// A shorter pause than this is below the resolution of timers, and is skipped.
-const REST_MIN: Duration = Duration::from_millis(1);
+const PAUSE_MIN: Duration = Duration::from_millis(1);
 
 super::route!(FetchRequest => start);
 
@@ -252,19 +252,19 @@ async fn wait_and_read(
         let wait = Wait::new();
         context.watch.park(&wait);
         if let ReaderKind::Follower(_) = limits.who {
-            client.waits_for_more(&wait);
+            client.wake_on_next_request(&wait);
         }
         let outcome = WaitOrDeadline { wait: &wait, deadline: &mut deadline }.await;
         let timed_out = outcome == ErrorCode::RequestTimedOut;
         let pass = Pass::scan(&replicas, &context, &limits);
-        let rest = REST_PER_PARTITION * u32::try_from(pass.kept()).unwrap_or(u32::MAX);
+        let rest = PAUSE_PER_PARTITION * u32::try_from(pass.kept()).unwrap_or(u32::MAX);
         if timed_out || pass.is_enough(&limits) {
             let pass = pass.load(&replicas, &client).await;
             if timed_out || pass.is_enough(&limits) {
                 return pass.answer(&limits, &context).into();
             }
         }
-        if rest >= REST_MIN && matches!(limits.who, ReaderKind::Consumer(_)) {
+        if rest >= PAUSE_MIN && matches!(limits.who, ReaderKind::Consumer(_)) {
             replicas.cluster.env.sleep(rest.min(limits.max_wait)).await;
         }
     }

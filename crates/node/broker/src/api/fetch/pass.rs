@@ -106,7 +106,7 @@ struct Visit<'a> {
     epoch: LeaderEpoch,
     max_bytes: usize,
     /// Whether `max_bytes` is limited by the space left in the response, rather than by the partition's own limit.
-    is_last_room: bool,
+    is_limited_by_response: bool,
     is_throttled: bool,
     answer: FetchedPartition,
     /// Whether the next request must read the partition even without a change.
@@ -230,13 +230,13 @@ impl Pass {
             answer.epoch_start =
                 Some(readable.offsets.epoch_start).filter(|start| is_asked && *start > Offset::ZERO);
             let location = scan.locate(partition, &wanted, &readable, &mut answer);
-            let is_last_room = max_bytes == left;
+            let is_limited_by_response = max_bytes == left;
             let mut visit = Visit {
                 slot,
                 partition,
                 epoch,
                 max_bytes,
-                is_last_room,
+                is_limited_by_response,
                 is_throttled,
                 answer,
                 read_again: true,
@@ -263,7 +263,7 @@ impl Pass {
         self.is_partial |= is_partial;
         visit.read_again = readable.read_again && !readable.is_held_back;
         let Some(slice) = readable.slice.filter(|slice| !slice.is_empty()) else {
-            self.is_cut_short |= is_partial && visit.is_last_room && self.bytes > 0;
+            self.is_cut_short |= is_partial && visit.is_limited_by_response && self.bytes > 0;
             if scan.limits.syncs_acknowledged && for_consumer {
                 self.pending_syncs.extend(visit.partition.sync_acknowledged(&scan.replicas.cluster.env));
             }
@@ -320,7 +320,7 @@ impl Pass {
             }
             Taken::TooLarge => {
                 self.is_full = true;
-                self.is_cut_short |= visit.is_last_room;
+                self.is_cut_short |= visit.is_limited_by_response;
             }
             // The download notifies the slot when it ends. Until then the slot is not examined, so that pending
             // downloads cannot crowd out the other partitions.
@@ -531,7 +531,7 @@ impl Scan<'_> {
                 if let Some(partition) = watched.filter(|partition| partition.is_open()) {
                     return Ok(Arc::clone(partition));
                 }
-                self.replicas.led_by_id(self.image, *id, key.partition)?
+                self.replicas.led_partition_by_id(self.image, *id, key.partition)?
             }
         };
         if self.context.watches {

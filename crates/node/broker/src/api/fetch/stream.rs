@@ -113,7 +113,7 @@ async fn answer(
             continue;
         }
         let wait = Wait::new();
-        client.waits_for_more(&wait);
+        client.wake_on_next_request(&wait);
         if is_ready && !spacing.is_zero() {
             is_due =
                 WaitOrDeadline { wait: &wait, deadline: &mut env.sleep(spacing) }.await != ErrorCode::None;

@@ -400,8 +400,11 @@ impl Check<'_> {
         wanted: ProducePartition,
         forwarded_by: &mut Option<usize>,
     ) -> Result<Stage, Failure> {
-        let partition =
-            self.context.replicas().led_by_id(image, topic.id, wanted.index).map_err(Failure::Code)?;
+        let partition = self
+            .context
+            .replicas()
+            .led_partition_by_id(image, topic.id, wanted.index)
+            .map_err(Failure::Code)?;
         let records = wanted.records.unwrap_or_default();
         let header = Header::parse(&records).ok();
         let codec = header.and_then(|header| header.codec().ok());

@@ -245,9 +245,9 @@ impl<'a> Scrape<'a> {
     pub(super) fn request_times(&self, family: &mut Family<'_>) {
         for (request, counts) in &self.times {
             let earlier = self.earlier_times.get(request);
-            let of_late = earlier.map_or_else(|| counts.clone(), |earlier| counts.without(earlier));
+            let recent = earlier.map_or_else(|| counts.clone(), |earlier| counts.without(earlier));
             for (label, share) in QUANTILES {
-                if let Some(seconds) = of_late.quantile(*share) {
+                if let Some(seconds) = recent.quantile(*share) {
                     family.sample(&[("request", request), ("quantile", label)], milliseconds(seconds));
                 }
             }

@@ -27,7 +27,7 @@ const CROWDED_DIVISOR: usize = 256;
 const SOURCE_RATE: u32 = 20;
 /// The most failed logins per second with unknown user names: from one address, and from all addresses together.
 const ADDRESS_RATE: u32 = 100;
-const STRANGERS_RATE: u32 = 1000;
+const UNKNOWN_USERS_RATE: u32 = 1000;
 /// The most sources whose dropped events are counted separately. The drops of further sources are counted together.
 const COUNTED_SOURCES_MAX: usize = 1000;
 
@@ -85,7 +85,7 @@ impl Queue {
         let rates = [
             (&source, SOURCE_RATE),
             (&of_address, ADDRESS_RATE),
-            (&Source::any(source.event), STRANGERS_RATE),
+            (&Source::any(source.event), UNKNOWN_USERS_RATE),
         ];
         let rates = if source.is_unknown_user {
             &rates[..]

@@ -264,7 +264,7 @@ fn starting_behind_the_remote_part_is_all_or_nothing() {
         let (disk, mut log) = written(seed);
         log.truncate_to(Offset(2), LATER, &Permit::for_own_log()).unwrap();
         disk.power_off_after(after);
-        let is_done = log.start_behind(&remote, LATER, &Permit::for_own_log()).is_ok();
+        let is_done = log.start_after_remote(&remote, LATER, &Permit::for_own_log()).is_ok();
         assert!(is_done || after < 49);
         disk.crash();
         disk.clear_faults();
@@ -273,7 +273,7 @@ fn starting_behind_the_remote_part_is_all_or_nothing() {
             assert!(
                 log.end_offset() <= Offset(2) && log.epochs().len() <= 1 && log.producers().next().is_none()
             );
-            log.start_behind(&remote, LATER, &Permit::for_own_log()).unwrap();
+            log.start_after_remote(&remote, LATER, &Permit::for_own_log()).unwrap();
         }
         assert_eq!((offsets(&log), epochs(&log)), ([1, 9, 9], vec![(1, 1), (2, 3), (3, 6)]));
         assert!(log.producers().any(|it| it.producer_id == ProducerId(1)));
@@ -288,7 +288,7 @@ fn starting_behind_can_be_repeated_and_survives_a_full_disk() {
     let disk = MemoryDisk::new(1);
     let remote = remote_part();
     let mut log = reopen(&disk, 0, false);
-    log.start_behind(
+    log.start_after_remote(
         &RemotePart { start: Offset(2), end: Offset(3), ..remote.clone() },
         LATER,
         &Permit::for_own_log(),
@@ -302,10 +302,10 @@ fn starting_behind_can_be_repeated_and_survives_a_full_disk() {
         times: 1,
         failure,
     });
-    assert!(log.start_behind(&remote, LATER, &Permit::for_own_log()).unwrap_err().is_disk_full());
+    assert!(log.start_after_remote(&remote, LATER, &Permit::for_own_log()).unwrap_err().is_disk_full());
     assert_eq!((offsets(&log), epochs(&log)), ([2, 3, 3], vec![(1, 2)]));
     assert!(disk.open(&path(&Kind::Snapshot.name(remote.end)), Mode::Read).is_err());
-    log.start_behind(&remote, LATER, &Permit::for_own_log()).unwrap();
+    log.start_after_remote(&remote, LATER, &Permit::for_own_log()).unwrap();
     assert_eq!((offsets(&log), log.is_unlisted()), ([1, 9, 9], true));
     assert!(!RemotePart { producer_snapshot: "torn".into(), ..remote }.is_valid());
 }
