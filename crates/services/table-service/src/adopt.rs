@@ -1,8 +1,8 @@
 //! Adopts the state of a table from the object store when that is newer than what `__tables` records, as it is after a
 //! restore from a backup.
 //!
-//! A commit's metadata is written after its other files, and has its next offsets. So it is a valid state of the table
-//! whether its commit was recorded or not, as long as those files exist.
+//! A commit writes its metadata file last, and that file contains the table's next offsets. So a metadata file is a
+//! valid state of the table even if the commit was never recorded, as long as the files it refers to exist.
 
 use chronik_calls::table::FOLDER;
 use chronik_config::TableMode;
@@ -42,7 +42,7 @@ impl Tables {
         keep_newer(&mut newer, (&own, known), entry.replaced_in.is_some(), latest);
         while let Some(object) = newer.pop() {
             let folder = folder_of(object);
-            // Skip a folder without a secret: it is that of a dropped table, where a deposed committer has left files.
+            // Skip a folder without a secret: its table was dropped, and a deposed committer has left files behind.
             let keys = format!("{folder}/keys/");
             let Some(secret) = present.iter().find(|key| key.starts_with(&keys)) else { continue };
             let [location, url] = [folder, &object.key].map(|key| self.files.url(key, false));
@@ -116,7 +116,7 @@ impl Tables {
         Ok(unknown.collect())
     }
 
-    /// Loads a table of either mode, which its partitioning tells.
+    /// Loads a table, and infers its mode (append or upsert) from its partitioning.
     async fn load_any(&self, location: &str, url: &str) -> Result<Table, Failure> {
         let metadata = self.files.metadata(url).await?;
         let is_upsert = Table::new(metadata.clone(), TableMode::Upsert).is_ok();
@@ -125,9 +125,9 @@ impl Tables {
             .await
     }
 
-    /// Returns the progress of an adopted table with lowered leader epochs, if this single node was started on a
-    /// backup. Such a node uses the epochs since the backup a second time. If the table's fetches name earlier epochs,
-    /// the leader reports the offset from which it has lost records.
+    /// Returns an adopted table's progress with its leader epochs lowered, or `None` if no change is needed. A single
+    /// node that is started from a backup reuses the epochs that followed the backup, which would hide that it has lost
+    /// records. Fetching with an earlier epoch makes the leader report the offset at which its log diverges.
     pub(crate) fn without_reused_epochs(&self, topic_id: TopicId, table: &Table) -> Option<Progress> {
         let image = self.cluster.image();
         // A cluster of several nodes is restored by a recovery of the quorum, which raises the epochs and so reuses
@@ -146,9 +146,9 @@ impl Tables {
     }
 }
 
-/// Keeps the metadata files that may be adopted, and sorts the newest last. They are those after the version `known` in
-/// the folder `own` and, unless the table has been replaced, those of commits in a folder whose [`succession`] is after
-/// that of the folder `latest`.
+/// Keeps the metadata files that may be adopted, and sorts the newest last. In the folder `own`, a file qualifies if
+/// its version is above `known`. In another folder, a file qualifies if its version is above 0, the folder sorts after
+/// `latest` by [`succession`], and `is_replaced` is false.
 fn keep_newer(newer: &mut Vec<&Object>, (own, known): (&str, u64), is_replaced: bool, latest: Option<&str>) {
     newer.retain(|object| match folder_of(object) {
         folder if folder == own => names::version(&object.key) > Some(known),
@@ -161,13 +161,13 @@ fn keep_newer(newer: &mut Vec<&Object>, (own, known): (&str, u64), is_replaced: 
     newer.sort_by_key(|object| (succession(folder_of(object)), names::version(&object.key), object.modified));
 }
 
-/// Returns the key of the folder of the table that has this file of metadata.
+/// Returns the key of the table folder that contains this metadata file.
 pub(crate) fn folder_of(object: &Object) -> &str {
     object.key.rsplit_once("/metadata/").map_or("", |(folder, _)| folder)
 }
 
-/// Whether the table's last commit is a merge. Such a commit need not be adopted, since it adds no row. Nor is that
-/// safe: its files carry an earlier version, so a deposed committer may sweep them.
+/// Whether the table's last commit is a merge. A merge adds no rows, so it need not be adopted. Adopting it would also
+/// be unsafe: its files carry an earlier version, so a deposed committer may delete them as garbage.
 fn ends_with_merge(table: &Table) -> bool {
     table.metadata.current().is_some_and(|snapshot| {
         names::version(&snapshot.manifest_list) == Some(table.version())

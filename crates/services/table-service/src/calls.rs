@@ -28,9 +28,9 @@ use crate::{Entry, Failure, Tables, committer_id, config_of};
 const WORK_WAIT: Duration = Duration::from_secs(1);
 /// How long a call waits for the committer to drop or replace a table.
 const DECISION_WAIT: Duration = Duration::from_secs(10);
-/// How long a listing waits for the ends of the topics, before it uses those that it knows.
+/// How long a listing of tables waits for the topics' last stable offsets, before it falls back to cached values.
 const LAG_WAIT: Duration = Duration::from_millis(500);
-/// The bounds on an erasure's request, which is kept while it waits.
+/// Limits on the size of an erase request, which stays in memory while it is queued.
 const OFFSETS_MAX: usize = 10_000;
 const KEY_BYTES_MAX: usize = 64 << 10;
 
@@ -87,7 +87,7 @@ fn refusal(failure: &Failure) -> Refusal {
 }
 
 impl Handle {
-    /// Has the committer do some work. Returns `None` while that is not done.
+    /// Queues `work` for the committer. Returns `None` if it is not finished within `WORK_WAIT`.
     async fn ask(self: Arc<Self>, ticket: u64, work: Work) -> Result<Option<Answer>, Refusal> {
         let env = self.tables.env();
         let request = Request { ticket, work };

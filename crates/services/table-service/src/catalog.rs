@@ -1,5 +1,5 @@
-//! The built-in catalog: the compacted topic `__tables`, which has a record of JSON for each table, under the id of its
-//! topic, or under its own once a new table has replaced it. Every broker follows all of it.
+//! The built-in catalog: the compacted topic `__tables`, which holds one JSON record per table. The key is the topic's
+//! id, or the table's own id once a new table has replaced it. Every broker consumes all partitions.
 //!
 //! Only the leader of a partition appends to it, fenced by its epoch. For a table of this catalog that append is the
 //! commit, so the store needs no conditional write.
@@ -29,7 +29,7 @@ use uuid::Uuid;
 use crate::{Failure, Tables, table_name};
 
 const READ: Read = Read { bytes_max: 1 << 20, wait: Duration::from_secs(5), is_committed: false };
-/// How long an append may take until it is committed, and again until it is read back.
+/// The timeout for each step of an append: becoming durable, being committed, and being read back.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The newest version of an [`Entry`]'s format. It is raised when older brokers must not ignore or drop a field. Only
@@ -278,7 +278,7 @@ impl Tables {
     /// Returns the tables of the built-in catalog that can be read, by name. Waits until the catalog is loaded.
     ///
     /// # Errors
-    /// It is not loaded in time.
+    /// The catalog is not loaded in time.
     pub async fn list(&self) -> Result<Vec<(String, Arc<Entry>)>, Failure> {
         let is_loaded = || {
             let topic = self.cluster.image().state.topic_id(TABLES_TOPIC);
@@ -330,7 +330,7 @@ impl Tables {
         .await
     }
 
-    /// Stores or removes a table's entry. After an error it may take effect even so.
+    /// Stores or removes a table's entry. The write may take effect even if this returns an error.
     pub(crate) async fn store_entry(
         &self,
         leadership: Leadership,
@@ -340,7 +340,7 @@ impl Tables {
         self.store_entries(leadership, &[(topic_id, entry)]).await
     }
 
-    /// As [`Tables::store_entry`], for all of several entries or none.
+    /// Like [`Tables::store_entry`], but writes several entries atomically.
     pub(crate) async fn store_entries(
         &self,
         leadership: Leadership,

@@ -1,4 +1,4 @@
-//! The task of one table, for one epoch of the leader of its partition of `__tables`.
+//! The task that commits to one table. It runs on the leader of the table's `__tables` partition, for one leader epoch.
 //!
 //! It performs the actions of [`chronik_table::committer::Machine`], and so makes every commit to the table. A commit's
 //! files are durable before the catalog is told, and its rows and next offsets are one atomic change. After any failure
@@ -49,7 +49,7 @@ struct Committer<'a> {
     job: Option<RunningJob>,
     /// The answer to the first request, while its change is being committed.
     answer: Option<Answer>,
-    /// The round of the current pass. It is reported when the whole pass has succeeded.
+    /// The ingestion round of the current pass (the actions between two waits), reported when the pass has succeeded.
     round: Option<Round>,
 }
 
@@ -93,7 +93,8 @@ impl Task for Handle {
     }
 }
 
-/// Creates or loads the table and commits to it. Returns when it is to be dropped or replaced, and when that is done.
+/// Creates or loads the table and commits to it. Returns `Ok` when a drop or a replacement is requested, which the next
+/// call then carries out, and after a drop is complete.
 async fn lead(tables: &Arc<Tables>, handle: &Arc<Handle>, tasks: &Arc<Tasks>) -> Result<(), Failure> {
     tables.await_log_end(handle.leadership).await?;
     let mut entry = match tables.catalog.entry(handle.topic_id) {
@@ -114,7 +115,7 @@ async fn lead(tables: &Arc<Tables>, handle: &Arc<Handle>, tasks: &Arc<Tasks>) ->
             tables.create_entry(handle, until(|| handle.woken.next(), wanted).await, None).await?
         }
     };
-    // Record a stop before anything waits for the store, because the setting that causes it may be removed at any time.
+    // If a setting stops the table, record that before waiting for the store: the setting may be removed at any time.
     let config = config_of(&tables.cluster.image().state, handle.topic_id);
     if entry.stop.is_none() {
         entry.stop = Stop::of(&config, &Columns::default(), &Progress::default(), tables.env().now());
@@ -255,7 +256,7 @@ impl<'a> Committer<'a> {
             self.cache.retain(None);
             self.round = Some(Round { began: self.tables.env().elapsed(), is_complete: true, problem: None });
         }
-        // A pass with an uncommitted merge is no success yet, or a commit that always fails would reset the backoff.
+        // Report no progress until a merge is committed. Otherwise a commit that always fails would never back off.
         if !self.machine.is_merging() {
             self.handle.monitor.note_progress();
         }
@@ -433,7 +434,7 @@ impl<'a> Committer<'a> {
     async fn expire(&mut self, snapshots: Vec<i64>) -> Result<(), Failure> {
         let deletion = crate::deletion(Reason::Obsolete, &self.entry, Extent::Rows(0));
         let Some(permit) = self.tables.permit(deletion) else { return Ok(()) };
-        // An outside catalog orders only the commits that add a snapshot, so no other may count as a version.
+        // An outside catalog orders only commits that add a snapshot. This one adds none, so it keeps the version.
         let version = self.entry.outside.is_none().then(|| self.table.next_version());
         let updates = version.into_iter().chain([Update::remove_snapshots(snapshots, &permit)]).collect();
         self.publish(updates, self.table.manifests.clone()).await
@@ -476,7 +477,7 @@ impl<'a> Committer<'a> {
         Ok(())
     }
 
-    /// Waits for the running job; for ever if there is none. It is safe to cancel.
+    /// Waits for the running job, or forever if there is none. This method is cancel safe.
     async fn job_result(&mut self) -> JobResult {
         let Some(job) = &mut self.job else { return std::future::pending().await };
         let result = (&mut job.result).await.unwrap_or(Err(Failure::JobAborted));

@@ -1,5 +1,4 @@
-//! Counts what tables ask of the object store. The store's own retries, parts of uploads and pages of listings are not
-//! seen.
+//! Counts the object store requests of tables. The store's own retries, upload parts and listing pages are not counted.
 
 use std::ops::Range;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
-//! Creates, loads, replaces and drops a table, and copies that of a restored topic.
+//! Creates, loads, replaces and drops tables, and copies the table of a restored topic.
 //!
 //! A table's entry is recorded before its first file is written, and removed after its last one is deleted. So no
-//! failure leaves a folder that nothing names.
+//! failure leaves a folder that no entry refers to.
 
 use std::sync::Arc;
 
@@ -87,7 +87,7 @@ impl Tables {
         Ok(entry)
     }
 
-    /// Gives a topic a new table, and its old one another name.
+    /// Creates a new table for a topic, and renames the old table.
     pub(crate) async fn recreate(
         &self,
         handle: &Handle,
@@ -108,8 +108,8 @@ impl Tables {
         self.create_entry(handle, mode, Some(old)).await
     }
 
-    /// Returns the first commit of a table that replaces `old`. It names the records that get no row: those that were
-    /// erased, and those that `old` has read and the new table's retention would remove at once.
+    /// Returns the first commit of a table that replaces `old`. The commit lists the records that must get no row:
+    /// erased records, and records that `old` has read and that are already past the new table's retention.
     pub(crate) async fn inherit(
         &self,
         (table, entry): (&Table, &Entry),
@@ -139,7 +139,7 @@ impl Tables {
         Ok((Change { properties, ..Change::default() }, progress))
     }
 
-    /// Returns the properties with which the next commit to `table` takes over what others have removed.
+    /// Stores which rows another table has removed, and returns the properties with which `table` inherits that list.
     async fn store_removed(
         &self,
         table: &Table,
@@ -285,7 +285,7 @@ impl Tables {
     }
 
     /// Returns the first commit of a restored topic's table: a copy of the table that it had in the other cluster, if
-    /// any. That one is only read, since its cluster may still be running.
+    /// any. The original is never modified, since its cluster may still be running.
     pub(crate) async fn copy_origin(
         &self,
         handle: &Handle,
@@ -344,7 +344,7 @@ impl Tables {
     }
 }
 
-/// Returns, of the metadata files of a topic's tables, the directory of the newest table and the last file in it.
+/// Given the metadata files of a topic's tables, returns the newest table's metadata directory and its latest file.
 fn newest_metadata(objects: &[Object]) -> Option<(String, &Object)> {
     let folder = |key: &str| key[..key.len() - names::file_name(key).len()].to_owned();
     let newest = objects.iter().max_by_key(|object| (succession(folder_of(object)), object.modified))?;

@@ -1,8 +1,8 @@
 //! Charges producers for the files that their timestamps cause.
 //!
-//! An append table writes a file for each day in a round, and a file describes every column however few rows it has. So
-//! a few bytes can become megabytes. A partition's leader charges each such file to the sender's quota, and refuses a
-//! batch whose files are out of all proportion to what the topic was sent. Records of the current day cost nothing.
+//! Each commit to an append table writes a file for each day among its timestamps, and every file has metadata for all
+//! columns. So a few produced bytes can become megabytes. The partition leader charges these files to the producer's
+//! quota, and rejects a batch whose files exceed the topic's allowance. Yesterday, today and tomorrow cost nothing.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,7 +33,7 @@ const REFILL: Duration = Duration::from_mins(10);
 /// The most days that are remembered for a topic.
 const DAYS_MAX: usize = 10_000;
 
-/// The topics that were recently sent records of other days.
+/// The topics that have recently received records with timestamps on days that are charged.
 pub(crate) type Accounts = SortedMap<TopicId, Account>;
 
 /// The file overhead that the producers of one topic have caused at this broker. Times are from the monotonic clock.

@@ -1,6 +1,6 @@
-//! Erases rows of an append table: each file that has one is written again without them, in one commit.
+//! Erases rows of an append table by rewriting the affected files without them, in one commit.
 //!
-//! The old files go when the earlier snapshots have expired. The sweep that deletes them completes the erasure.
+//! The erasure is complete once the earlier snapshots have expired and a sweep has deleted the old files.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -30,7 +30,7 @@ use crate::{Entry, Failure, Tables};
 
 /// How many requests of one table the store gets at a time.
 pub(crate) const CONCURRENT_REQUESTS: usize = 8;
-/// How much of a Parquet file's end is read first. A small file takes no other request.
+/// How many bytes at the end of a Parquet file are read first. A small file needs no further request.
 const TAIL_BYTES: u64 = 256 << 10;
 /// The memory for one batch of rows of a scan that writes nothing.
 pub(crate) const SCAN_BYTES: usize = 1 << 20;
@@ -38,7 +38,7 @@ pub(crate) const SCAN_BYTES: usize = 1 << 20;
 const CACHED_MAX: usize = 4096;
 /// The cache is cleared when an entry is added this long after it was last cleared.
 const CACHED_FOR: Duration = Duration::from_mins(5);
-/// The made-up bucket under which a store other than S3 is served, followed by the one that older tables use. Amazon
+/// The placeholder buckets under which a non-S3 store is served: the first for new tables, the second for old. Amazon
 /// reserves the prefix `sthree-`, so a reader that sends its request to S3 by mistake reaches nobody's bucket.
 const MADE_UP_ROOTS: [&str; 2] = ["s3://sthree-chronik/", "s3://chronik/"];
 
@@ -403,7 +403,7 @@ impl Scan<'_> {
         Ok(self.fill(&mut rows, SCAN_BYTES).await?.then_some(rows))
     }
 
-    /// Adds some rows, until `rows` take `bytes_max`. Returns `false`, and adds none, at the end.
+    /// Appends to `rows` until it reaches `bytes_max` or the row group ends. Returns `false` at the end of the file.
     pub(crate) async fn fill(&mut self, rows: &mut Rows, bytes_max: usize) -> Result<bool, Failure> {
         let path = &self.file.path;
         let mut reader = match self.reader.take() {
@@ -473,8 +473,8 @@ impl Tables {
         self.files.url(&format!("{}tables/tokens", self.prefix()), false)
     }
 
-    /// Returns the name of the key that seals new tokens of the catalog. The first token creates it. If two brokers do
-    /// that at once, both keys stay valid.
+    /// Returns the name of the key that seals new catalog tokens, and creates the key on first use. If two brokers
+    /// create a key at the same time, both keys stay valid.
     ///
     /// # Errors
     /// The store fails.
@@ -489,7 +489,7 @@ impl Tables {
         Ok(names::file_name(&url).to_owned())
     }
 
-    /// Returns the key of 32 bytes that a token names.
+    /// Returns the 32-byte key with the name that a token specifies.
     ///
     /// # Errors
     /// There is no such key, or the store fails.

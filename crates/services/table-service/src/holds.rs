@@ -1,4 +1,4 @@
-//! Tells this broker's replicas how far their tables are, so that retention and compaction go no further.
+//! Passes each table's next offsets to this broker's replicas, so that retention and compaction stop at those offsets.
 //!
 //! The log of a topic with a table keeps all records until this task tells it the table's next offset. There are two
 //! exceptions:
@@ -6,9 +6,9 @@
 //! - On a full disk retention goes ahead, and the table records the offsets that it has missed. Compacted topics are
 //!   still held, because there the table could not tell what it has missed.
 //!
-//! - A table holds no records beyond what a rule of `chronik.topic.rules` allows their topic to keep. Their age counts
-//!   from their arrival at this broker, since backfilled records have old timestamps before the table could have read
-//!   them.
+//! - A table cannot delay retention beyond the limits that `chronik.topic.rules` sets for the topic. For this purpose a
+//!   record's age counts from its arrival at this broker. Otherwise backfilled records, whose timestamps are old, would
+//!   expire before the table could read them.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -31,15 +31,15 @@ const PACE: Duration = Duration::from_millis(500);
 /// The longest time between two passes. No event reports a disk that fills up, or a log that is opened again.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
-/// The ends that a partition had at some recent times, oldest first.
+/// Timestamped samples of a partition's high watermark, oldest first.
 #[derive(Default)]
 struct Ends(VecDeque<(Duration, Offset)>);
 
-/// For each partition under a rule, its ends for the bound on time and for the bound on size.
+/// The samples of each partition that a rule limits: one series for the time limit and one for the size limit.
 type Arrivals = SortedMap<(TopicId, usize), [Ends; 2]>;
 
 impl Ends {
-    /// Notes the present end. Returns an offset below which all records have been here for `age`.
+    /// Samples `end`. Returns an offset below which all records have been on this broker for at least `age`.
     fn older_than(&mut self, age: Duration, now: Duration, end: Offset) -> Option<Offset> {
         const MARKS: u32 = 8;
         // The log may have been truncated.

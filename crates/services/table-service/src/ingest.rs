@@ -1,8 +1,8 @@
 //! One round: reads a topic as a `read_committed` consumer does, from a table's next offsets, into new files.
 //!
-//! Partitions are read one after the other, or several at once if they have few records. One that fails holds up no
-//! other. Each fetch names the epoch of the last batch, so a log that has lost that batch is noticed before anything
-//! that follows it is read.
+//! Partitions are read one after the other, or several at once if they have few records. A failing partition does not
+//! block the others. Each fetch carries the leader epoch of the last batch read, so log truncation is detected before
+//! any later record is read.
 
 use std::collections::VecDeque;
 use std::ops::{ControlFlow, Range};
@@ -52,7 +52,7 @@ const GROUP_MAX: usize = 32;
 const GROUP_RECORDS_MAX: i64 = 4096;
 /// After so many fetches in a row without a record, a partition is left to the next round.
 const IDLE_FETCHES_MAX: usize = 20;
-/// The limits of a round are looked at once in so many records.
+/// The number of records between two checks of a round's limits.
 const CHECK_RECORDS: usize = 32;
 /// A round ends once it has so many files. Each round writes a file for each of its days, so a backfill in random order
 /// needs room for the days of decades.
@@ -141,8 +141,8 @@ pub(crate) struct Ingested {
 }
 
 impl Tables {
-    /// Makes one round, which reads each of the partitions `due` up to its offset, and commits nothing. An upsert table
-    /// may already have rows for the records.
+    /// Runs one round: reads each partition in `due` up to the given offset into new files. For an upsert table, the
+    /// returned change also deletes the rows that the records replace. The caller commits the change.
     pub(crate) async fn ingest(
         &self,
         handle: &Handle,
@@ -173,7 +173,7 @@ impl Tables {
         progress.extra_rows += batch.extra_rows;
         progress.warn_of_rows(&batch.converter);
         let topic = self.cluster.topic_config(&self.cluster.image(), &handle.topic);
-        // A mirror's log has the holes of its source too. They are all counted once the table has been off.
+        // A mirrored log inherits offset gaps from its source, so its gaps count only if the table has been off.
         let is_mirror = topic.writer == Writer::Mirror;
         let is_compacted = batch.compacted > 0 && (!is_mirror || progress.first_ends.is_empty());
         if let Some(changes) = batch.changes.take() {
@@ -265,7 +265,7 @@ impl<'a> Ingest<'a> {
         self.batch().is_over() || self.output.count() >= FILES_MAX
     }
 
-    /// Reads each partition up to at least its offset, in this order. Returns those that a round's limits have left.
+    /// Reads each partition in `ends` up to at least its offset. Returns the partitions left for the next round.
     async fn read(
         &mut self,
         mut ends: VecDeque<(PartitionIndex, Offset)>,
@@ -312,7 +312,7 @@ impl<'a> Ingest<'a> {
         Ok(ends.into_iter().map(|(index, _)| index).chain(lost).collect())
     }
 
-    /// Ends the replay of a partition once it has reached its end, or the log's `end`.
+    /// Ends a partition's replay (rereading it after lost records) at the replay's end offset or at the log's `end`.
     fn follow_replay(&mut self, index: PartitionIndex, end: Offset, taken: Taken) -> Taken {
         let position = self.position(index);
         match taken {
@@ -530,7 +530,7 @@ impl Batch {
         is_full || (self.records > 0 && self.env.elapsed() >= self.deadline)
     }
 
-    /// Converts the records from `position` on, and advances that past each.
+    /// Converts the records from `position` on, and advances `position` past each converted record.
     fn add(
         &mut self,
         fetched: &Fetched,

@@ -1,4 +1,4 @@
-//! The long work on a table, which runs beside its rounds: merging files, and deleting those that it no longer names.
+//! Background jobs that run concurrently with a table's ingestion: merging files, and sweeping unreferenced files.
 //!
 //! A table has one job at a time, and a merge is committed or given up before the next job begins. So a sweep never
 //! sees the files of a merge that may still be committed.

@@ -1,9 +1,9 @@
-//! Topics as Iceberg tables (docs/design/tables.md). For each partition a table names a next offset, and reflects every
+//! Topics as Iceberg tables (docs/design/tables.md). A table records a next offset per partition, and reflects every
 //! committed record below it exactly once, and none above.
 //!
-//! - [`catalog`] follows `__tables`, which names each table's current metadata. [`outside`] asks another catalog.
-//! - The leader of a table's partition of that topic is its [`committer`]. It has [`ingest`] read the topic into new
-//!   files, [`upsert`] delete the rows that those replace, and [`jobs`] merge, sweep and verify.
+//! - [`catalog`] reads `__tables`, which points to each table's metadata. [`outside`] talks to an external catalog.
+//! - The leader of a table's `__tables` partition runs its [`committer`]. The committer uses [`ingest`] to read the
+//!   topic into new files, [`upsert`] to delete replaced rows, and [`jobs`] to merge files and delete unused ones.
 //! - [`calls`] queues the [`requests`] of clients: to [`verify`] a table, or to [`erase`] rows.
 //! - [`create`] begins, replaces and drops tables.
 //! - [`adopt`] finds the commits that `__tables` has lost.
@@ -245,7 +245,7 @@ impl Tables {
         self.coordinators.replicas.metrics.deletions.require(deletion(reason, entry, extent))
     }
 
-    /// Returns what the keys in the store begin with.
+    /// Returns the prefix of this cluster's keys in the object store.
     fn prefix(&self) -> &str {
         self.cluster.options.tier.as_ref().map_or("", |tier| &tier.layout.prefix)
     }
@@ -273,7 +273,7 @@ impl Tables {
         has_changed
     }
 
-    /// Wants a committer for each table whose partition of `__tables` this broker leads.
+    /// Adds a committer to `plan` for each table whose partition of `__tables` this broker leads.
     fn plan_committers(self: &Arc<Self>, state: &ClusterState, plan: &mut Plan) {
         let mut topics: SortedMap<_, _> =
             self.topics.lock().iter().map(|(name, id)| (*id, Arc::clone(name))).collect();

@@ -1,6 +1,6 @@
 //! A table's columns, and a few rows of its newest file, for `chronik table describe` and the console.
 //!
-//! A broker reads for one preview at a time, and only once for each commit.
+//! A broker builds one preview at a time, and caches it until the table's next commit.
 
 use std::sync::Arc;
 

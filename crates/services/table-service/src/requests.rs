@@ -56,7 +56,7 @@ impl Requests {
         self.waiting.front().map(|(request, _)| &request.work)
     }
 
-    /// Returns the first request as the committer's machine takes it.
+    /// Returns the first request as input for the committer's state machine.
     pub(crate) fn requested(&self) -> Option<Requested> {
         let (request, since) = self.waiting.front()?;
         Some(if request.work == Work::Verify {

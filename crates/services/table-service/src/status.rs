@@ -136,13 +136,13 @@ impl Handle {
     }
 }
 
-/// Returns the number of offsets between a table's next ones and the `ends` of its topic.
+/// Returns how many offsets a table is behind the `ends` of its topic, summed over all partitions.
 fn lag(next_offsets: &[i64], ends: &[Offset]) -> u64 {
     let next = |at: usize| next_offsets.get(at).map_or(0, |next| (*next).max(0));
     ends.iter().enumerate().map(|(at, end)| (end.0 - next(at)).max(0) as u64).sum()
 }
 
-/// Returns a table's warnings, with its topic in their commands.
+/// Returns a table's warnings, with the topic's name inserted into the commands that they suggest.
 fn warnings(entry: &Entry, state: TableState) -> Vec<String> {
     let stop = if state == TableState::Orphaned { None } else { entry.stop.as_ref().map(Stop::describe) };
     let named = |text: String| {

@@ -153,7 +153,7 @@ impl Verifier<'_> {
         Ok(())
     }
 
-    /// Passes on some records, and returns the offset after them.
+    /// Fetches records at `from`, calls `pass` for each, and returns the offset after them.
     async fn read(&mut self, (index, from): Place, pass: Pass) -> Result<Offset, Failure> {
         for _ in 0..IDLE_FETCHES_MAX {
             let fetched = match self.tables.client.read(self.topic_id, index, from, READ, TIMEOUT).await {

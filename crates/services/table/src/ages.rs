@@ -1,4 +1,4 @@
-//! Tells the age of a file by its sequence number, also after its snapshot has expired.
+//! Estimates the age of a file from its sequence number, even after its snapshot has expired.
 //!
 //! A table remembers the times of only a few commits, and thins them out as they get older. A file counts as written at
 //! the last remembered commit up to its own, so its age is never underestimated, and is at most doubled.

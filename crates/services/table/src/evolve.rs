@@ -65,8 +65,8 @@ pub(crate) struct Evolver {
 /// Where the values of a shape's nodes go. It stays right when columns are added or promoted.
 pub(crate) struct Binding {
     pub(crate) slots: Vec<Option<Slot>>,
-    /// Whether the columns take all values without a cast. If not, each payload is placed through a cell, and `slots`
-    /// is not used for that.
+    /// Whether all values can be written to their `slots` without a cast. If not, each payload is first decoded into a
+    /// `Cell`, whose fields are matched to the columns by name.
     pub(crate) is_direct: bool,
 }
 

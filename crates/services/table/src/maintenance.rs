@@ -196,7 +196,7 @@ pub fn expired(metadata: &Metadata, retention_ms: u64, now: Millis) -> Vec<i64> 
     }
 }
 
-/// Whether an object in a table's folder may be deleted, if the table at `version` does not name it.
+/// Whether an object in a table's folder may be deleted, given that the table at `version` does not reference it.
 pub fn is_garbage(key: &str, modified: Millis, version: u64, now: Millis) -> bool {
     match names::version(key) {
         Some(own) => own <= version,

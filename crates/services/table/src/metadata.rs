@@ -1,6 +1,6 @@
 //! A table's `metadata.json`, and the updates of Iceberg's REST protocol that change it.
 //!
-//! A commit is a list of [`Update`]s. An outside catalog is sent them, and the built-in one calls [`Metadata::apply`].
+//! A commit is a list of [`Update`]s, which are sent to an outside catalog or applied with [`Metadata::apply`].
 //!
 //! Each commit writes a whole new file. To keep that file from growing with the table's history, the built-in catalog
 //! leaves older snapshots out of it. They stay in earlier files (*archives*), and are read from there when the table is

@@ -1,8 +1,8 @@
 //! The names of a table's files.
 //!
 //! Each begins with the *version* of the commit that it is written for: `data/v12-RANDOM.parquet`,
-//! `metadata/v12-RANDOM-CRC.avro` and, in the form that readers look for, `metadata/00012-RANDOM-CRC.metadata.json`. Once
-//! that commit is decided, such a file is garbage unless the table names it, whoever has written it and whenever.
+//! `metadata/v12-RANDOM-CRC.avro` and, in the form that readers look for, `metadata/00012-RANDOM-CRC.metadata.json`.
+//! Once the table has reached that version, the file is garbage unless the table references it, whoever wrote it.
 
 use crate::{Error, checksum};
 

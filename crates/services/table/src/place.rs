@@ -193,7 +193,7 @@ impl<'a> Placer<'a> {
 /// Whether `column`, the key column of a map, can hold `key` exactly.
 fn holds(column: &Column, key: &Cell) -> bool {
     let Type::Primitive(primitive) = column.ty else { return false };
-    // Two texts can mean the same time.
+    // Reject string keys for a date or timestamp column: two different strings could become the same key.
     let is_parsed =
         matches!(key, Cell::String(_)) && matches!(primitive, Primitive::Date | Primitive::Timestamp { .. });
     !is_parsed && matches!(cast(key, primitive), Some(Cast::Exact(_)))

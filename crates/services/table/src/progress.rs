@@ -304,7 +304,7 @@ impl Progress {
         self.gaps.drain(..self.gaps.len().saturating_sub(GAPS_MAX));
     }
 
-    /// Whether a row at this offset may be that of a record which the topic has lost.
+    /// Whether a row at this offset may come from a record that the topic has lost.
     pub fn has_diverged_at(&self, index: PartitionIndex, offset: Offset) -> bool {
         self.divergences.get(&index.0).is_some_and(|lost| lost.contains(&offset.0))
     }

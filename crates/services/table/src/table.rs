@@ -113,7 +113,7 @@ impl Deletes {
 }
 
 impl Table {
-    /// Takes a table's metadata. The caller adds the manifests of its current snapshot.
+    /// Builds a table from its metadata. The caller adds the manifests of its current snapshot.
     ///
     /// # Errors
     /// Another engine has changed the table so that it cannot be written.
@@ -183,8 +183,7 @@ impl Table {
     }
 
     pub fn hasher(&self) -> Hasher {
-        // Chronik 1.0 indexed a table with this column by decoded keys. A different seed makes those indexes be
-        // ignored.
+        // A table with `ROW_KEY` has old indexes of decoded keys, not of key bytes. Change the seed to ignore them.
         let suffix = if self.columns.named(ROW_KEY).is_some() { "/bytes" } else { "" };
         Hasher::new(&format!("{}{suffix}", self.metadata.table_uuid))
     }

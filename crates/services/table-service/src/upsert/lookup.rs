@@ -26,7 +26,7 @@ use crate::files::unreadable;
 use crate::ingest::SERVICE;
 use crate::{Failure, Tables};
 
-/// From so many rows on, a file's filters are kept on the local disk.
+/// The Bloom filters of a file with at least this many rows are kept on the local disk.
 const SPILLED_ROWS_MIN: u64 = 100_000;
 /// The bits of memory that each row takes: if its file's filters are on the local disk, if they are in memory, and if
 /// its file has no index.
@@ -56,7 +56,7 @@ struct Cached {
     reservation: Option<Reservation>,
 }
 
-/// The positions that some delete files name, as a bitmap.
+/// A bitmap of the row positions that the delete files in `paths` delete.
 #[derive(Default)]
 struct Deleted {
     paths: SortedSet<String>,

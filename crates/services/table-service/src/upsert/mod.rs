@@ -1,7 +1,7 @@
 //! Completes a round of an upsert table: deletes the rows that its records replace.
 //!
-//! The round has written a row for each record, and [`lookup`] finds the older rows of their keys. Each delete file names
-//! rows of one data file, and no row is named twice. A data file without a live row is removed.
+//! The round has written a row for each record, and [`lookup`] finds the older rows of their keys. Each delete file
+//! lists rows of one data file, and no row is listed twice. A data file without a live row is removed.
 
 mod lookup;
 pub(crate) mod spill;
@@ -125,8 +125,8 @@ impl Upsert<'_> {
 
     /// Deletes the older rows of `keys`.
     ///
-    /// A key has one row in a partition, and one that changes often has it in a small file. So the files are searched
-    /// in growing groups, each for the keys that are not found yet.
+    /// A key has one live row per partition, and the rows of frequently updated keys are in small files. So the files
+    /// are searched smallest first, in groups of growing size, and only for the keys that are not found yet.
     async fn replace(
         &self,
         targets: &mut Targets<'_>,

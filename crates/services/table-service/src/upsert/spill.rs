@@ -13,7 +13,7 @@ use chronik_table::upsert::index::{FILTER_PAGE_BYTES, Segment};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// How many data files of a broker have a copy. Each takes a file descriptor, and a twelfth of its data file at most.
+/// The most spill files per broker. Each takes a file descriptor, and at most a twelfth of its data file's size.
 const FILES_MAX: usize = 128;
 /// No copy is made on a disk with fewer free bytes.
 const FREE_BYTES_MIN: u64 = 4 << 30;

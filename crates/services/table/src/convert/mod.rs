@@ -27,7 +27,7 @@ use payload::{Payload, Reader, Readers, Source};
 /// The limit on a record's headers: in memory, a header of two bytes takes about a hundred.
 const HEADERS_MAX: usize = 10_000;
 const ERROR_CHARS_MAX: usize = 1000;
-/// The column of a value that is no struct.
+/// The name of the column that holds a value which is not a struct.
 pub(crate) const WHOLE: &str = "value";
 
 /// The error text for every bad record in a closed table. The decoder's own error is not stored, because it may quote

@@ -134,7 +134,7 @@ impl Footer {
         index::Segment::parse_list(pair.value.as_ref()?, file.rows, file.size_bytes)
     }
 
-    /// Returns the bytes of the file that [`Footer::open`] needs.
+    /// Returns the byte range of the file that [`Footer::open`] needs.
     ///
     /// # Errors
     /// The footer's offsets are malformed.

@@ -1,7 +1,7 @@
 //! Writes a Parquet file, one row group at a time.
 //!
 //! Every field has its Iceberg id. Pages are of version 1, plain or with a dictionary, and compressed with zstd: all
-//! readers take those.
+//! readers support these choices.
 
 use std::sync::Arc;
 

@@ -123,7 +123,7 @@ pub fn delete_rows(path: &str, positions: &[u64]) -> Rows {
     rows
 }
 
-/// Returns the positions that rows of a delete file name in the data file at `path`.
+/// Returns the positions that a delete file's `rows` delete from the data file at `path`.
 pub fn deleted_positions(rows: &Rows, path: &str) -> Vec<u64> {
     let pairs = rows.slices(DELETED_PATH).zip(rows.integers(DELETED_POSITION));
     pairs.filter(|((_, own), _)| *own == path.as_bytes()).map(|(_, (_, position))| position as u64).collect()

@@ -15,8 +15,8 @@ pub struct UpsertProgress {
     /// Debezium had left out.
     pub(crate) keys_move: bool,
     pub(crate) has_placeholders: bool,
-    /// When the last round began that reached the end of the topic. Until one has, when the last round of any kind
-    /// began.
+    /// The start time of the last round that reached the end of the topic. Until the table has caught up for the first
+    /// time, this is the start time of the last round.
     pub(crate) read_ms: Option<i64>,
     pub has_caught_up: bool,
 }

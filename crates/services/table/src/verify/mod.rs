@@ -3,7 +3,7 @@
 //! The comparison decodes values and tracks keys with code of its own, so that it can find mistakes of the converter
 //! and of the upserts.
 //! A first pass over the records notes which should have a row. Then, for a few rows at a time, their records are read
-//! again and compared value for value. So memory follows the number of records, and not their size.
+//! again and compared value for value. So memory use depends on the number of records, not on their size.
 
 mod read;
 mod values;
@@ -126,7 +126,7 @@ impl Comparison {
         self.partitions.insert(index, Partition { offsets, records: Vec::new() });
     }
 
-    /// Says that not all records before `start` could be read.
+    /// Moves the start of a partition's compared range up to `start`, because earlier records could not be read.
     pub fn trim(&mut self, (index, start): Place) {
         self.partitions.entry(index).and_modify(|own| own.offsets.start = own.offsets.start.max(start));
     }
@@ -219,7 +219,7 @@ impl Comparison {
         if let Cell::Struct(fields) = all { fields } else { unreachable!("no path is empty") }
     }
 
-    /// Returns the first record that [`Comparison::compare`] is still to get.
+    /// Returns the place of the next record to pass to [`Comparison::compare`].
     pub fn next_wanted(&self) -> Option<Place> {
         self.wanted.keys().next().copied()
     }
@@ -294,7 +294,7 @@ impl Comparison {
     /// Ends the comparison, after the last rows.
     pub fn finish(&mut self, removed: &Removed) -> Findings {
         let mut findings = std::mem::take(&mut self.findings);
-        // As many records may lack a row as the table has skipped. Chronik 1.0 counted those only as bad records.
+        // Allow one missing row per skipped record. Older tables counted skipped records only in `bad_records`.
         let Progress { bad_records, skipped_records, .. } = self.progress;
         let mut skipped =
             if self.config.bad_records == BadRecords::Skip { bad_records } else { skipped_records };
