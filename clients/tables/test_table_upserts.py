@@ -71,6 +71,16 @@ def test_an_id_that_two_contexts_give_to_different_schemas_is_not_guessed(node):
     assert table.rows("n", "contains(_kafka_error, 'different schemas')") == [(None, True)]
 
 
+def test_another_context_counts_only_by_an_alias(node):
+    table, registry = Table(node), Registry(node.registry)
+    subject = f":.{client.unique('site')}:{table.name}-value"
+    value = framed(registry.register(subject, json.dumps(cases.record("R", n="long"))), long(7))
+    table.commit({"key": "a", "value": value})
+    registry.ask("PUT", f"/config/{table.name}-value", {"alias": subject})
+    table.commit({"key": "b", "value": value})
+    assert table.rows("_kafka_offset", "n") == [(0, None), (1, 7)]
+
+
 def test_connects_json_without_a_payload_is_bad(node):
     table = Table(node)
     table.commit(*({"key": "a", "value": json.dumps({"schema": {"type": "struct"}, "payload": payload})}

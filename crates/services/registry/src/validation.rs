@@ -61,17 +61,25 @@ impl RegistryState {
     }
 
     /// Returns the subjects for a part of a topic's records: those that are associated with it, and `TOPIC-key` or
-    /// `TOPIC-value`, with aliases resolved. They need not exist.
-    pub fn subjects_of(&self, topic: &str, part: Part) -> Vec<String> {
+    /// `TOPIC-value` in the default context, with an alias resolved. They need not exist.
+    pub fn assigned_subjects(&self, topic: &str, part: Part) -> Vec<String> {
         let associated =
             self.associations_of(topic).filter(|found| found.key.association_type == part.name());
-        // Look in other contexts only if the default one lacks the subject. Otherwise a producer could escape the
-        // subject's config and mode through a context of its own.
-        let own = part.subject(topic);
-        let is_in_default = self.has_subject(&self.unaliased(own.clone()), true);
-        let contexts = self.contexts().take(if is_in_default { 1 } else { usize::MAX });
-        let by_name = contexts.map(|context| self.unaliased(name::join(context, &own)));
-        associated.map(|found| found.key.subject.clone()).chain(by_name).collect()
+        associated
+            .map(|found| found.key.subject.clone())
+            .chain([self.unaliased(part.subject(topic))])
+            .collect()
+    }
+
+    /// Returns [`Self::assigned_subjects`], followed by `TOPIC-key` or `TOPIC-value` in each other context if the
+    /// default one lacks that subject. The condition keeps a producer from escaping the subject's config and mode
+    /// through a context of its own.
+    pub fn subjects_of(&self, topic: &str, part: Part) -> Vec<String> {
+        let (mut subjects, own) = (self.assigned_subjects(topic, part), part.subject(topic));
+        if !self.has_subject(&self.unaliased(own.clone()), true) {
+            subjects.extend(self.contexts().skip(1).map(|context| self.unaliased(name::join(context, &own))));
+        }
+        subjects
     }
 
     /// Returns the version with which to decode a record of `topic`, preferring the topic's own subjects.

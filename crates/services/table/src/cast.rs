@@ -114,10 +114,12 @@ fn cast_time(text: &str, to: Primitive) -> Option<Cast<'static>> {
     let micros =
         nanos.div_euclid(1000) as i64 - offset.map_or(0, |offset| i64::from(offset.seconds())) * 1_000_000;
     let value = Value::Integer(if to == Date { micros / DAY_MICROS } else { micros });
-    // A leap second is parsed as the second before it, and the name of a time zone is dropped.
+    // A leap second is parsed as the second before it, an offset's seconds are rounded, and a zone's name is dropped.
     let clock = text.split_once(['T', 't', ' ']).map_or(String::new(), |(_, clock)| clock.replace(':', ""));
     let is_leap = clock.get(4..6) == Some("60");
-    let is_exact = nanos % 1000 == 0 && !is_leap && !text.contains('[');
+    let has_odd_zone =
+        text.contains('[') || clock.split_once(['+', '-']).is_some_and(|(_, zone)| zone.len() > 4);
+    let is_exact = nanos % 1000 == 0 && !is_leap && !has_odd_zone;
     (own == to && MICROS.contains(&micros)).then_some(if is_exact {
         Cast::Exact(value)
     } else {

@@ -27,8 +27,8 @@ impl TableSchemas {
     }
 
     /// Returns the version that a record's identifier refers to, if it is in one of the topic's own subjects:
-    /// `<topic>-key`, `<topic>-value` or `<topic>-<record>`. Other schema contexts count only if the default one lacks
-    /// the topic's subject.
+    /// `<topic>-key`, `<topic>-value` or `<topic>-<record>` in the default schema context, or a subject that an
+    /// alias or an association assigns to the topic.
     ///
     /// # Errors
     /// The identifier is ambiguous: each context has its own ids, and a record does not say which context it uses.
@@ -38,9 +38,10 @@ impl TableSchemas {
         (topic, part): (&str, Part),
         identifier: Identifier,
     ) -> Result<Option<&'a Arc<Version>>, String> {
-        let (subjects, by_name) = (state.subjects_of(topic, part), part.subject(topic));
+        let (subjects, by_name) = (state.assigned_subjects(topic, part), part.subject(topic));
+        let is_assigned = |version: &Version| subjects.iter().any(|subject| **subject == *version.subject);
         let is_of_topic = |version: &&Arc<Version>| {
-            subjects.iter().any(|subject| **subject == *version.subject)
+            is_assigned(version)
                 || name::plain(&version.subject) == by_name
                 || self.is_record_subject(state, topic, version)
         };
@@ -52,8 +53,9 @@ impl TableSchemas {
                 "{one} and {other} have different schemas with this id; delete one permanently"
             ));
         }
-        let counts = |context| subjects.iter().any(|subject| name::split(subject).0 == context);
-        Ok(all.into_iter().rfind(|version| counts(version.context())))
+        Ok(all
+            .into_iter()
+            .rfind(|version| version.context() == name::DEFAULT_CONTEXT || is_assigned(version)))
     }
 
     /// Returns the latest version of one of the topic's own subjects, in any context. A soft-deleted one counts.

@@ -354,10 +354,14 @@ fn a_closed_table_stores_no_nested_value_as_a_string() {
 }
 
 #[test]
-fn a_leap_second_is_kept_in_any_notation() {
-    for (time, is_leap) in [("T23:59:60Z", true), (" 235960Z", true), ("T23:59:59.60Z", false)] {
+fn a_time_that_is_changed_is_also_kept_as_it_was() {
+    let changed = ["T23:59:60Z", " 235960Z", "T10:00:00+01:00:00.2"].map(|time| (time, true));
+    for (time, is_changed) in changed.into_iter().chain([("T23:59:59.60-01:30", false)]) {
         let mut topic = Topic::plain("at timestamptz", &[]);
-        assert_eq!(topic.add_bytes(format!(r#"{{"at":"2016-12-31{time}"}}"#).as_bytes()).has_extra, is_leap);
+        assert_eq!(
+            topic.add_bytes(format!(r#"{{"at":"2016-12-31{time}"}}"#).as_bytes()).has_extra,
+            is_changed
+        );
     }
 }
 

@@ -212,7 +212,7 @@ impl Comparison {
         );
         let extra = if with_extra { Json::parse(&self.own(columns::EXTRA, row).text()).ok() } else { None };
         for (path, member) in extra.iter().filter_map(Json::as_object).flatten() {
-            if !path.starts_with(columns::DECODED_KEY) {
+            if !path.starts_with(columns::DECODED_KEY) || self.columns.named(columns::DECODED_KEY).is_none() {
                 restore(&mut all, &format!(".{path}"), member);
             }
         }

@@ -72,7 +72,12 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     if let Some(given) = columns {
         for column in &given.columns {
             match declared.columns.iter_mut().find(|(name, _)| *name == column.0) {
-                Some(own) => own.clone_from(column),
+                Some(own) => {
+                    // The given type replaces the declared one, but a struct keeps the fields that are not given.
+                    let mut merged = vec![column.clone()];
+                    add_columns(&mut merged, vec![own.clone()]);
+                    *own = merged.remove(0);
+                }
                 None => declared.columns.push(column.clone()),
             }
         }
