@@ -64,6 +64,13 @@ fn directory(dir: &Path) -> Vec<Finding> {
     // A node creates missing directories, so check the nearest one that exists.
     let there = existing(dir);
     let shown = dir.display();
+    if !there.is_dir() {
+        return vec![Finding::wrong(
+            "disk",
+            format!("{} is not a directory", there.display()),
+            "correct log.dirs",
+        )];
+    }
     let mut findings = Vec::new();
     if let Err(error) = tempfile::tempfile_in(&there) {
         let remedy = format!("`chown -R` it to the user that runs the node (this is {})", user());
@@ -104,7 +111,7 @@ fn directory(dir: &Path) -> Vec<Finding> {
 /// Returns `dir`, or its nearest ancestor that exists.
 fn existing(dir: &Path) -> PathBuf {
     let absolute = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
-    absolute.ancestors().find(|above| above.is_dir()).unwrap_or(Path::new("/")).to_owned()
+    absolute.ancestors().find(|above| above.exists()).unwrap_or(Path::new("/")).to_owned()
 }
 
 fn user() -> String {
@@ -133,5 +140,7 @@ mod tests {
         let findings = directory(&dir.path().join("not/yet"));
         assert!(findings.iter().all(|finding| finding.severity != Severity::Wrong), "{findings:?}");
         assert_eq!(existing(&dir.path().join("not/yet")), dir.path());
+        fs::write(dir.path().join("file"), "").unwrap();
+        assert_eq!(directory(&dir.path().join("file"))[0].severity, Severity::Wrong);
     }
 }
