@@ -43,8 +43,8 @@ pub(super) fn latest_snapshot(
     Ok((None, lost))
 }
 
-/// Opens and verifies the metadata log. Also returns whether acknowledged records were lost. If a damaged snapshot
-/// ended at `lost`, the log must cover everything from the remaining snapshot up to that offset.
+/// Opens and verifies the metadata log. Also returns whether this node must catch up before it votes. If a damaged
+/// snapshot ended at `lost`, the log must cover everything from the remaining snapshot up to that offset.
 pub(super) fn open_log(
     boot: &Boot,
     store: &Store,
@@ -56,7 +56,7 @@ pub(super) fn open_log(
     let covered = found.snapshot.map_or(Offset::ZERO, |id| id.offset);
     // A quorum recovery replaces the log with a snapshot far beyond its end, which makes the recorded end obsolete.
     let known_durable = if known_durable < covered { Offset::ZERO } else { known_durable };
-    let was_forgotten = store.exists(CATCHING_UP_MARKER)?;
+    let is_catching_up = store.exists(CATCHING_UP_MARKER)?;
     let mut open = open(boot, known_durable);
     if chronik_types::planted!(TrustDamagedLog) {
         open.on_damage = OnDamage::Truncate;
@@ -69,7 +69,7 @@ pub(super) fn open_log(
     let damage = match opened {
         Ok((log, recovery)) if log.start_offset() <= covered || lost == Offset::ZERO => {
             log_recovery(&recovery);
-            return Ok((log, was_forgotten));
+            return Ok((log, is_catching_up));
         }
         Ok((log, _)) => LogError::Corrupt {
             path: log.dir().to_path_buf(),
@@ -214,8 +214,8 @@ fn advise(damage: LogError, store: &Store) -> LogError {
         _ => store.dir().to_path_buf(),
     };
     let reason = format!(
-        "{damage}. Nothing was changed, and no other controller has a copy. `chronik cluster recover-quorum` goes on with \
-         a broker's copy, a backup, or the part before the damage"
+        "{damage}. The log was not truncated, and no other controller has a copy. `chronik cluster recover-quorum` \
+         continues with a broker's copy, a backup, or the part before the damage"
     );
     LogError::Corrupt { path, reason }
 }

@@ -9,7 +9,8 @@ const HEAD: &str = "# Calls
 Generated from `crates/protocol/calls/src/rows.rs` by `UPDATE_EXPECT=1 cargo test -p chronik-calls`; do not edit it.
 
 Commands, the console and nodes use these [calls](../design/calls.md) for what Kafka has no API for. A listing of all
-topics or groups leaves out those without the right. An audited call has a line in the audit log, under its name.
+topics or groups leaves out those on which the caller lacks the right. An audited call has a line in the audit log,
+under its name.
 
 | Call | Versions | Answered by | Needs | Audited |
 | --- | --- | --- | --- | --- |

@@ -2,8 +2,8 @@
 //!
 //! - `versions`: those of ChronikCall that have the call.
 //! - `by`: who answers; see [`crate::AnsweredBy`].
-//! - `needs`: the caller's rights. In parentheses is the field that names the resource. If there is no such field, or
-//!   it is `None`, the call is a listing, and its handler leaves out the topics and groups without that right.
+//! - `needs`: the caller's rights. In parentheses is the field that names the resource. If a right on a topic or group
+//!   has no field, or it is `None`, the call is a listing, which leaves out those on which the caller lacks the right.
 //! - Its [`crate::Effect`]. Unless that is `Reads`, the audit log gets a line with the arguments in parentheses.
 //!
 //! A struct or an enum for a new call is declared with [`crate::field::messages`], here or in a module.
@@ -239,8 +239,8 @@ crate::call::calls! {
     FinishMirrorCutover { mirror: String, topics: Vec<String> } -> (),
         versions 0.., by EachBroker, needs [ClusterAction on Cluster], Changes (mirror, topics);
 
-    /// The last step of a recovery: moves the offsets that the broker coordinates back to the ends of these topics,
-    /// and lets those from before the copy follow the source.
+    /// The last step of a recovery: in the groups that the broker coordinates, lowers committed offsets that lie beyond
+    /// the ends of these topics. Offsets that were committed before the copy began are synced from the source again.
     RewindMirrorOffsets { mirror: String, topics: Vec<String> } -> (),
         versions 0.., by EachBroker, needs [ClusterAction on Cluster], Changes (mirror, topics);
 
@@ -271,7 +271,7 @@ crate::call::calls! {
     SetMembership { user: String, group: String, is_member: bool } -> (),
         versions 0.., by Controller, needs [Alter on Cluster], Changes (is_member, group, user);
 
-    /// Takes the rights of all groups from a user who is deleted. Their DENY entries go on applying.
+    /// Revokes a deleted user's group memberships. The DENY entries of those groups still apply to the user.
     RevokeMemberships { user: String } -> (),
         versions 0.., by Controller, needs [Alter on Cluster], Changes (user);
 

@@ -159,8 +159,8 @@ impl Remote {
         self.state.write().distrusted.remove(&topic_id);
     }
 
-    /// Records a change that does not by itself mark the partition for periodic work: its remote segments have changed,
-    /// or it was closed.
+    /// Makes the tiering service visit a partition in its next round. This is needed when its remote segments change or
+    /// it is closed, since neither marks it for periodic work.
     pub fn touch(&self, topic_id: TopicId, index: PartitionIndex) {
         self.touched.lock().insert((topic_id, index));
     }

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn a_request_that_a_silent_voter_holds_up_hides_no_deadline() {
+fn an_overdue_request_to_a_silent_voter_delays_no_other_timer() {
     let mut raft = elected();
     request(&mut raft, 2010, 7, fetch(2, 1, 3, 1));
     // The request to voter 3 is unanswered until 4001 ms, so the BeginQuorumEpoch that is due cannot be sent.

@@ -66,7 +66,8 @@ pub struct Readable {
     pub may_expand: bool,
     /// Whether the next fetch must read this partition even without a change, because there is more data.
     pub read_again: bool,
-    /// Whether the follower's progress must be updated, which only the first read of its next request does.
+    /// Whether the follower's next request must read this partition again, since only a request's first read updates
+    /// the follower's progress.
     pub awaits_request: bool,
     /// Whether the reader is a follower for which the high watermark does not wait.
     pub is_catching_up: bool,
@@ -142,8 +143,8 @@ impl Partition {
         let slice = log.read(from, max_bytes, upper, at_least_one);
         readable.slice = Some(slice.map_err(|error| match &error {
             // Another replica may have this offset, and OFFSET_OUT_OF_RANGE would make the consumer reset its position.
-            // That includes a leader on a full disk: it has asked to be replaced, and may lack the space to store the
-            // metadata record that confirms it.
+            // This applies to a follower, and also to a leader that is handing its directory over: it may have been
+            // replaced without knowing, for example if its disk is too full to store the metadata record.
             ReadError::OffsetOutOfRange { offset, end, .. }
                 if offset > end
                     && (matches!(state.role, Role::Follower(_)) || self.dir().is_handing_over()) =>

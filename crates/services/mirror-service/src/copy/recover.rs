@@ -54,7 +54,10 @@ pub(super) async fn truncate(
                 let pending =
                     PendingTruncation { epoch: *epoch, leader: mirror.cluster().node_id(), to, reason };
                 truncations.push((Arc::clone(partition), pending));
-                CopyError::Retriable("what differs is being saved, which needs room on the disk".to_owned())
+                CopyError::Retriable(
+                    "the records that differ from the source are being saved, which needs free disk space"
+                        .to_owned(),
+                )
             }
             Err(error) => error,
         });
@@ -70,7 +73,7 @@ pub(super) async fn truncate(
 /// Where a log begins to differ from the source's.
 enum Divergence {
     At(Offset),
-    /// The logs diverge at this offset, the source's log start, or anywhere before it. The source reports its log start
+    /// The logs diverge at or before this offset, which is the source's log start. The source reports its log start
     /// as the end of every earlier epoch.
     ByStart(Offset),
     /// The source's epochs and batches do not agree on an offset.

@@ -24,7 +24,7 @@ pub struct InPartition<'a, T> {
     pub item: T,
 }
 
-/// The paused records that are due next, and the keys that block the most records.
+/// The paused records that are due next, and the keys: failing ones first, then those that block the most records.
 #[derive(Default)]
 pub struct Waiting<'a> {
     pub paused: Vec<InPartition<'a, Paused>>,

@@ -61,7 +61,7 @@ enum Order {
 /// The query, parsed from the request.
 struct Wanted {
     topic: Topic,
-    /// The only partition to show; `None` shows all that have a leader.
+    /// The only partition to show; `None` shows those of the first [`PARTITIONS_MAX`] that have a leader.
     one: Option<i32>,
     partitions: Vec<i32>,
     order: Order,
@@ -477,7 +477,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn where_reading_goes_on_is_in_the_address() {
+    fn next_offsets_round_trip_through_the_url() {
         let places =
             [Position { partition: 0, next: 15, end: 20 }, Position { partition: 3, next: 1, end: 1 }];
         assert_eq!(write_next(&places), "0:15,3:1");

@@ -84,7 +84,7 @@ impl Reconcile {
         }
         tracing::info!(
             partition = %found.name, dir = %dir.data.path.display(),
-            "the future log replaces the original, which is gone: the controller has its directory"
+            "the future log becomes the replica: the original is gone, and the metadata names this directory"
         );
         self.unclaimed.insert(&found.name, Box::new(found.log.clone()));
         true

@@ -119,8 +119,8 @@ impl Server {
     }
 }
 
-/// Returns the error for a failed login. Its message is always the same (`SaslServerAuthenticator`), so it does not
-/// reveal whether the user exists.
+/// Returns the error for a failed login. As in Kafka's `SaslServerAuthenticator`, the message does not depend on the
+/// cause, so it does not reveal whether the user exists.
 fn refused(hash: Hash) -> Failed {
     let mechanism = Mechanism::Scram(hash);
     Failed(format!("Authentication failed: wrong user or password for {mechanism}"))
