@@ -60,6 +60,9 @@ def test_keys_are_compared_as_bytes_even_if_they_are_decoded(node):
     table.commit(plain(narrow, 3))
     assert table.rows("n", "_kafka_decoded_key.id") == [(2, 7), (3, 7)]
     table.commit(plain(wide))
+    table.commit(plain("text", 4))
+    assert table.warnings() == ["values"]
+    table.commit(plain("text"))
     assert table.rows("n") == [(3,)]
 
 
@@ -88,9 +91,10 @@ def test_connects_json_without_a_payload_is_bad(node):
     assert table.rows("n", "_kafka_error IS NOT NULL") == [(None, True)]
 
 
-def test_added_partitions_are_refused_or_warned_of(node):
+@pytest.mark.parametrize("has_rows", [True, False])
+def test_added_partitions_are_refused_or_warned_of(node, has_rows):
     table = Table(node)
-    table.commit(plain("a", 1))
+    table.commit(plain("a", 1 if has_rows else None))
     assert "upsert table" in table.run(f"topic alter {table.name} --partitions 2", expect=1)
     table.switch_off()
     table.run(f"topic alter {table.name} --partitions 2")

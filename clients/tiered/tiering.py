@@ -30,7 +30,8 @@ def commands(broker):
 
 
 def create(broker, topic, config):
-    commands(broker)(f"topic create {topic} " + " ".join(f"--config {key}={value}" for key, value in config.items()))
+    settings = [f"--config={key}={value}" for key, value in config.items()]
+    chronik("topic", "create", topic, *settings, "--bootstrap-server", broker.bootstrap)
     return topic
 
 

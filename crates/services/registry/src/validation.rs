@@ -75,7 +75,8 @@ impl RegistryState {
     /// default one lacks that subject. The condition keeps a producer from escaping the subject's config and mode
     /// through a context of its own.
     pub fn subjects_of(&self, topic: &str, part: Part) -> Vec<String> {
-        let (mut subjects, own) = (self.assigned_subjects(topic, part), part.subject(topic));
+        let mut subjects = self.assigned_subjects(topic, part);
+        let own = part.subject(topic);
         if !self.has_subject(&self.unaliased(own.clone()), true) {
             subjects.extend(self.contexts().skip(1).map(|context| self.unaliased(name::join(context, &own))));
         }

@@ -359,13 +359,13 @@ impl<'a> Committer<'a> {
             return Ok(Round { began, is_complete: true, problem: Some(problem) });
         }
         let mut progress = self.progress.clone();
-        let has_rows = self.table.data_files().next().is_some();
+        let has_records = ends.iter().any(|end| !matches!(end, Ok(Offset::ZERO)));
         match progress.positions.len() {
             0 => {
                 progress.first_ends =
                     ends.iter().map(|end| end.as_ref().map_or(i64::MAX, |end| end.0)).collect();
             }
-            known if known < epochs.len() && has_rows && self.table.mode == TableMode::Upsert => {
+            known if known < epochs.len() && has_records && self.table.mode == TableMode::Upsert => {
                 progress.warn_of(Warning::PartitionsAdded);
             }
             _ => {}

@@ -202,8 +202,7 @@ impl LogDir {
         &self.files
     }
 
-    /// Returns a new handle to the directory's file system, if that can be synced as a whole. Get the handle before
-    /// writing, so that its sync reports the errors of those writes.
+    /// Returns a new handle to the directory's file system, if it can be synced whole. Get it before writing.
     pub fn whole(&self) -> Option<Arc<dyn FileSystem>> {
         self.files.disk().whole(&self.path)
     }
@@ -213,8 +212,7 @@ impl LogDir {
         &self.bounds
     }
 
-    /// Returns the summaries of the directory's [bare logs](crate::Log::is_bare). Add to them only after
-    /// [`LogDir::scan`].
+    /// Returns the summaries of the directory's [bare logs](crate::Log::is_bare). Add to them after [`LogDir::scan`].
     pub fn summaries(&self) -> &Summaries {
         &self.summaries
     }
@@ -513,8 +511,7 @@ impl LogDir {
         Ok(renamed)
     }
 
-    /// Returns the stray logs that are not empty, each with its topic id if one is stored. A long topic name is
-    /// truncated, as in the folder's name.
+    /// Returns the stray logs that are not empty, each with its topic id if known. A long topic name is truncated.
     ///
     /// # Errors
     /// A folder cannot be read.

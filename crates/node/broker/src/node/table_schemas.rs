@@ -38,7 +38,8 @@ impl TableSchemas {
         (topic, part): (&str, Part),
         identifier: Identifier,
     ) -> Result<Option<&'a Arc<Version>>, String> {
-        let (subjects, by_name) = (state.assigned_subjects(topic, part), part.subject(topic));
+        let subjects = state.assigned_subjects(topic, part);
+        let by_name = part.subject(topic);
         let is_assigned = |version: &Version| subjects.iter().any(|subject| **subject == *version.subject);
         let is_of_topic = |version: &&Arc<Version>| {
             is_assigned(version)

@@ -252,7 +252,7 @@ impl Converter {
                 row.errors.extend(omitted.map(|why| format!("the key: {why}")));
                 layout.bind(key.reader, Some(columns::DECODED_KEY), Names::Own)?;
             } else if layout.columns.named(columns::DECODED_KEY).is_some() {
-                row.key = key.object().unwrap_or_default();
+                row.key = key.object().unwrap_or_else(|_| Cell::Binary(key.bytes.to_vec()));
             }
         }
         match &mut value {

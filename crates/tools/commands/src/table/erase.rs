@@ -49,6 +49,12 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     let mut client = connect.client();
     let table = Table::named(&mut client, &arguments.name)?;
     let topic = table.status.topic.clone();
+    // Only the current table passes the erased offsets on to the next one, so it must take part.
+    ensure!(
+        !table.status.is_replaced() || arguments.name == topic,
+        "{} has been replaced: name {topic} to erase from all of its tables, or drop this one",
+        table.status.name
+    );
     let is_single = !table.has_topic() && arguments.name != topic;
     let mut tables = if is_single { vec![table] } else { table.with_former(&mut client)? };
     let mut obstacles = Vec::new();
@@ -65,10 +71,7 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
         tables.retain(|one| one.status.id == first || one.status.is_replaced());
     }
     if tables.len() > 1 {
-        note!(
-            "{topic} has the tables {}; name a former one to erase only from that",
-            joined(tables.iter().map(|it| &it.status.name), ", ")
-        );
+        note!("{topic} has the tables {}", joined(tables.iter().map(|it| &it.status.name), ", "));
     }
     let mut selection = Selection {
         key: arguments.key.clone().map(Into::into),
