@@ -31,7 +31,7 @@ def commands(broker):
 
 def create(broker, topic, config):
     settings = [f"--config={key}={value}" for key, value in config.items()]
-    chronik("topic", "create", topic, *settings, "--bootstrap-server", broker.bootstrap)
+    chronik("topic", "create", *topic.split(), *settings, "--bootstrap-server", broker.bootstrap)
     return topic
 
 
