@@ -167,6 +167,16 @@ def test_a_skipped_record_is_erased_by_its_offset(broker, run, query):
     assert query("skips", "_kafka_offset") == [1]
 
 
+def test_a_name_means_the_table_that_queries_find_under_it(broker, run, query):
+    create(broker.bootstrap, "old.notes", APPEND)
+    send(broker, "old.notes", {"ann": "hers", "bob": "his"})
+    run("topic delete old.notes")
+    create(broker.bootstrap, "old_notes", APPEND)
+    proc.eventually(lambda: assert_contains(run("table list"), "old_notes__"))
+    run("table erase old_notes --key ann --yes")
+    assert query("old_notes", "_kafka_offset") == [1]
+
+
 def test_expired_rows_stay_gone_and_expire_without_their_topic(broker, run):
     create(broker.bootstrap, "visits", APPEND | BRIEF | {"chronik.table.retention.ms": 3_600_000})
     send(broker, "visits", {"a": {"page": 1}}, timestamp=1000)

@@ -68,7 +68,8 @@ impl Table {
         tables
     }
 
-    /// Looks up a table by its own name or by its topic's name. A table whose topic still exists is preferred.
+    /// Looks up a table by its own name or by its topic's name. The table that queries find under `name` wins over that
+    /// of another topic, since the topics `a.b` and `a_b` compete for one name. Otherwise a live topic's table wins.
     ///
     /// # Errors
     /// There is none, the service is paused, or the brokers cannot be listed.
@@ -82,7 +83,9 @@ impl Table {
         {
             return Err(refusal.into());
         }
-        let best = tables.into_iter().min_by_key(|one| (!one.has_topic(), one.status.name != name));
+        let best = tables
+            .into_iter()
+            .min_by_key(|one| (one.status.topic == name, !one.has_topic(), one.status.name != name));
         best.with_context(|| {
             format!(
                 "there is no table {name}; see `chronik table list`, or give a topic one with `chronik topic alter \

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use chronik_admin::table::{Erased, Selection, Table};
+use chronik_admin::table::{Erased, Selection, Status, Table};
 use chronik_admin::text::{counted, joined};
 use chronik_admin::{Client, note, platform};
 use serde_json::json;
@@ -104,8 +104,8 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
         results.push(erased);
         obstacles.extend(obstacle);
     }
-    let id = &tables[0].status.id;
-    if tables[0].has_topic() && !id.is_empty() && Table::named(&mut client, &topic)?.status.id != *id {
+    let Status { id, name, .. } = &tables[0].status;
+    if tables[0].has_topic() && !id.is_empty() && Table::named(&mut client, name)?.status.id != *id {
         obstacles.push(format!("{topic} has got a new table meanwhile: repeat this"));
     }
     if results.iter().all(|one| one.rows == 0) && results.iter().any(|one| one.binary_keys > 0) {
