@@ -83,3 +83,7 @@ def test_tables_go_on_or_stop(servers):
     assert (values("logins", "item"), values(former, "item")) == ([("tea",)] * 2, [("tea",)])
     run("topic alter logins --unset chronik.table.exclude --yes")
     assert SECRET not in stored(bucket, "logins")
+
+    run("config set chronik.topic.undelete.ms=3600000")
+    run("topic delete events")
+    run("topic undelete events")

@@ -64,7 +64,8 @@ impl Declaration {
             match ty {
                 ColumnType::Primitive(name) => is_on_path && (name == "string" || name == "binary"),
                 ColumnType::List(item) => leads(item, path, is_on_path),
-                ColumnType::Map(_, value) => is_on_path || leads(value, path, false),
+                // A map can hold any object, and so any field.
+                ColumnType::Map(..) => true,
                 ColumnType::Struct(fields) => fields.iter().any(|(name, ty)| {
                     let mut steps = path.match_indices('.').map(|(at, _)| (&path[..at], &path[at + 1..]));
                     plain(name) == plain(path)

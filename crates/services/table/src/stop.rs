@@ -114,6 +114,7 @@ mod tests {
             ("id long, PIN long", "true", true),
             (r#"user list<struct<"e-mail": string>>"#, "true", true),
             ("user string", "true", true),
+            ("after map<string, string>", "true", true),
         ] {
             let settings = [
                 ("chronik.table.exclude", "pin,user.e_mail"),

@@ -410,7 +410,8 @@ impl Layout {
         }
         let is_closed = self.evolver.is_closed;
         let mut placer = Placer::new(rows, allowance);
-        placer.prints = true;
+        // The bytes of a key without a schema must not become base64 in a string column.
+        placer.prints = !matches!(row.key, Cell::Binary(_));
         if row.key != Cell::Null {
             let key = [(columns::DECODED_KEY.to_owned(), std::mem::take(&mut row.key))];
             placer.fields(&self.top, &key, Parent::Row, Names::Own)?;

@@ -132,6 +132,7 @@ pub(super) fn accept(
     if kind == Resource::Topic {
         compacted_tiering::check_topic(context, &resource.name, Some(&before), &overrides)?;
         super::guard_schedules::check_topic(context, &resource.name, Some(&before), &overrides)?;
+        super::guard_tables::check_removed_keys(&before, &overrides)?;
         super::guard_tables::check_topic(context, &resource.name, Some(&before), &overrides)?;
         policy.check(&resource.name, TopicChange::Settings { before: &before, after: &overrides })?;
     }

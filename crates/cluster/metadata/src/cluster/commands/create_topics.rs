@@ -108,6 +108,7 @@ fn create(
     check_name(context, &topic.name)?;
     super::stored_state::check_untouched(&topic.configs)?;
     let overrides = check_configs(context, &topic.name, &topic.configs)?;
+    super::guard_tables::check_removed_keys(&chronik_config::NoOverrides, &overrides)?;
     let assigned = if topic.assignments.is_empty() {
         let partitions = or_default(topic.partitions, context.options.num_partitions);
         let factor = or_default(topic.replication_factor, context.options.default_replication_factor);

@@ -22,6 +22,17 @@ pub(super) const REMOVED_KEYS: [(&str, &str, &str); 3] = [
     ),
 ];
 
+/// Refuses a request that sets one of [`REMOVED_KEYS`]. A topic that returns from undelete keeps them unchecked, and
+/// its table then stops.
+pub(super) fn check_removed_keys(before: &dyn Lookup, after: &dyn Lookup) -> Result<(), CommandError> {
+    for (key, off, remedy) in REMOVED_KEYS {
+        if before.get(key) != after.get(key) && after.get(key).is_some_and(|value| value.trim() != off) {
+            return Err(CommandError::new(ErrorCode::InvalidConfig, format!("{key} is gone; {remedy}.")));
+        }
+    }
+    Ok(())
+}
+
 /// Checks a topic's new overrides. `before` is `None` for a new topic.
 pub(super) fn check_topic(
     context: &Context<'_>,
@@ -30,11 +41,6 @@ pub(super) fn check_topic(
     after: &dyn Lookup,
 ) -> Result<(), CommandError> {
     let is_new = |key: &str| before.unwrap_or(&NoOverrides).get(key) != after.get(key);
-    for (key, off, remedy) in REMOVED_KEYS {
-        if is_new(key) && after.get(key).is_some_and(|value| value.trim() != off) {
-            return Err(CommandError::new(ErrorCode::InvalidConfig, format!("{key} is gone; {remedy}.")));
-        }
-    }
     // The exclusion is the only record of what must stay out of the topic's future tables.
     if let Some(before) = before
         && is_new(TableConfig::EXCLUDE)

@@ -65,7 +65,7 @@ impl Codec {
         sink: &mut dyn Sink,
     ) -> Result<(), InvalidPayload> {
         let has_unknown_fields = match step.how {
-            How::Message(id, _) => {
+            How::Message(id, _) | How::Timestamp(id) | How::Wrapper(id, _) | How::Json(id) => {
                 self.check(id, payload, 1).is_ok_and(|known| known == validate::Known::NotAll)
             }
             How::Present => !payload.is_empty(),
