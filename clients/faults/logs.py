@@ -32,6 +32,8 @@ EXPECTED = [
     # After a power failure, any part of what was not synced may be there. None of it was acknowledged.
     (r"recovery truncated the (metadata )?log", {"PowerOfAll", "FlippedBit"}),
     (r"changes to (transactions|groups) could not be written: the requests are refused", FULL | {"NoDescriptors"}),
+    # The disk may fill up between the append and its write. Those changes were never acknowledged.
+    (r"changes to (transactions|groups) were lost: they are loaded again .*code=KAFKA_STORAGE_ERROR", FULL),
     (r"log directory is full: writes are refused until there is room|disk full: other brokers take over"
      r"|the disk is full: the quorum uses its reserved space|the metadata log is waiting for room on the disk"
      r"|the metadata log's indexes were not written error=disk full", FULL),
