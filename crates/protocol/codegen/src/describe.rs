@@ -24,7 +24,8 @@
 //! - `tag 2`: a tagged field (KIP-482). It is written only if it differs from its default, unless marked `always`.
 //! - `default -1`: the default, if it is not 0, false, empty or null. `default empty` is for nullable fields.
 //! - `ignorable`: versions that lack the field drop it silently. Otherwise a value other than the default is an error.
-//!   All fields of records are ignorable.
+//!   All fields of records are ignorable. So are Chronik's own fields, whose tags begin at 10000: Kafka skips them in
+//!   any version, so they must never keep a request from being sent to an older one.
 
 /// An API or a record.
 pub(crate) struct Description {
@@ -66,6 +67,7 @@ pub(crate) struct Field {
     pub(crate) is_ignorable: bool,
 }
 
+const FIRST_OWN_TAG: u32 = 10_000;
 const EVERY: Versions = Versions { oldest: i16::MIN, newest: i16::MAX };
 
 /// Parses a file. An error names the line.
@@ -122,7 +124,7 @@ impl Parser {
 
     fn add_field(&mut self, mut field: Field, depth: usize) -> Result<(), String> {
         let description = self.descriptions.last_mut().ok_or("a field belongs to an API or a record")?;
-        field.is_ignorable |= description.key.is_none();
+        field.is_ignorable |= description.key.is_none() || field.tag >= Some(FIRST_OWN_TAG);
         let structs = description.bodies.last_mut().ok_or("fields follow `request` or `response`")?;
         let parent = self.open.get(depth - 1).ok_or("indented too far")?.clone();
         self.open.truncate(depth);

@@ -338,3 +338,14 @@ fn a_request_cannot_ask_for_unlimited_work() {
     let groups = vec![string_of(1); 250_001];
     assert!(is_limited(served(0, &DescribeGroupsRequest { groups, ..Default::default() })));
 }
+
+#[test]
+fn a_field_of_chroniks_own_is_left_out_for_an_older_kafka() {
+    use chronik_wire::messages::fetch_request::{FetchPartition, FetchTopic};
+
+    let fetch = |awaits_epoch_start| {
+        let partitions = vec![FetchPartition { awaits_epoch_start, ..Default::default() }];
+        FetchRequest { topics: vec![FetchTopic { partitions, ..Default::default() }], ..Default::default() }
+    };
+    assert_eq!(fetch(true).encode(17).unwrap(), fetch(false).encode(17).unwrap());
+}
