@@ -108,9 +108,10 @@ pub fn target() -> String {
 pub fn build(repo: &Repo) -> Result<PathBuf> {
     let target = target();
     let step = if IS_LINUX {
-        // Turn stripping off: when Zig is asked to remove the debug information, it removes the symbols too.
-        tools::cargo_with_zig(&format!("zigbuild {BUILD}"), &format!("{target}.{GLIBC}"), repo.root())?
-            .env("CARGO_PROFILE_RELEASE_STRIP", "none")
+        // Turn stripping off: when Zig is asked to remove the debug information, it removes the symbols too. The
+        // package has overrides of its own, and so does not inherit the profile's `strip`.
+        let arguments = format!("zigbuild {BUILD} --config profile.release.package.chronik.strip=false");
+        tools::cargo_with_zig(&arguments, &format!("{target}.{GLIBC}"), repo.root())?
     } else {
         Step::new("build", &format!("cargo build {BUILD} --target {target}"))
     };
