@@ -527,9 +527,9 @@ impl Journal {
         })
     }
 
-    /// The length of a new file in bytes.
+    /// The length of a new file in bytes. It is never 0, so no file fits into a closed journal, whose room is 0.
     fn first_len(&self) -> usize {
-        self.len_max.min(file::GROWTH_STEP)
+        self.len_max.clamp(FIRST_BLOCK, file::GROWTH_STEP)
     }
 
     /// Updates and returns [`JournalState::room`].

@@ -419,3 +419,15 @@ fn records_that_a_log_has_removed_leave_both_files() {
     assert_eq!(holders(), 0);
     assert!(write(&mut log, 10), "the journal goes on");
 }
+
+#[test]
+fn a_journal_too_small_for_an_entry_leaves_the_sync_to_the_log() {
+    for bytes_max in [1, 1023, 1024, 2048, 3071] {
+        let disk = MemoryDisk::new(0);
+        let (dir, _) = start_with(&disk, JournalOptions::new(bytes_max), 1).unwrap();
+        assert!(!write(&mut open(&dir, 0).unwrap(), 10), "{bytes_max} bytes");
+        journal(&dir).tick();
+        maintain(&dir);
+        assert!(disk.open(Path::new(FIRST_FILE), Mode::Read).is_err(), "{bytes_max} bytes");
+    }
+}
