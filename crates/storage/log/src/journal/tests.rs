@@ -426,8 +426,7 @@ fn a_journal_too_small_for_an_entry_leaves_the_sync_to_the_log() {
         let disk = MemoryDisk::new(0);
         let (dir, _) = start_with(&disk, JournalOptions::new(bytes_max), 1).unwrap();
         assert!(!write(&mut open(&dir, 0).unwrap(), 10), "{bytes_max} bytes");
-        journal(&dir).tick();
-        maintain(&dir);
+        assert!(!tick(&dir), "there is no file to empty");
         assert!(disk.open(Path::new(FIRST_FILE), Mode::Read).is_err(), "{bytes_max} bytes");
     }
 }
