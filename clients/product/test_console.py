@@ -499,7 +499,7 @@ def test_console_doctor_and_rebalance_show_a_skewed_load(servers, browser):
     assert re.match("ok .* brokers: writes from", advice()[0])
     # These two have the same partitions.
     assert re.search("broker [12] writes", chronik("cluster", "rebalance", "--execute", "-b", bootstrap))
-    proc.wait_until("nothing is left to gain", lambda: "no move is worth making" in advice()[0])
+    proc.wait_until("nothing is left to gain", lambda: "no replica move would improve the balance" in advice()[0])
     chronik("config", "set", "chronik.balance=auto", "-b", bootstrap)
     writer.stop()
     cluster.nodes[4].stop()

@@ -66,7 +66,7 @@ def test_an_edit_changes_only_what_was_edited(broker, page):
     schemas.register(f"{topic}-value", json.dumps(SHIPMENT | {"fields": [*SHIPMENT["fields"], express]}))
     client.produce(broker.bootstrap, topic, [
         {"key": b"\xfe", "value": registry.framed(first, b"\x0e\x06DHL\x02"), "headers": HEADERS}])
-    assert "only stands for a header" in send_again(page, topic, 0, headers=("trace=", "stack="))
+    assert "only a placeholder for a header" in send_again(page, topic, 0, headers=("trace=", "stack="))
     assert "was written" in send_again(page, topic, 0, value=("DHL", "UPS"), headers=("try=1", "try=2"))
     assert stored(broker, topic)[1:] == [
         (0, b"\xfe", registry.framed(first, b"\x0e\x06UPS\x02"), [*HEADERS[:-1], ("try", b"2")])]

@@ -53,7 +53,7 @@ def test_a_topic_returns_after_a_crash_beside_one_that_has_taken_its_name(broker
     broker.start()
     assert_contains(run("topic undelete orders --dry-run"), "would undelete")
     assert [(one["name"], one["bytes"] > 0) for one in kept(run)] == [("orders", True)]
-    assert_contains(run("topic undelete orders"), "as orders-undeleted", "not returned")
+    assert_contains(run("topic undelete orders"), "as orders-undeleted", "has a new id")
     broker.kill()
     broker.start()
     assert (records(broker, "orders-undeleted"), settings(run, "orders-undeleted")) == before

@@ -94,7 +94,7 @@ def test_takeover_from_a_running_registry(servers):
     widened = ("POST", "/subjects/old-0/versions", {"schema": '"long"'})
     assert [registry.send(*widened)[0] for registry in registries] == [409] * 3
     said = chronik("schema", "doctor", "-b", cluster.bootstrap)
-    assert "closes the way back" in said and "allow deleting" not in said
+    assert "cannot go back to it" in said and "allow deleting" not in said
 
 
 def test_only_what_was_authorized_is_forwarded_and_only_to_a_named_address(servers):

@@ -279,4 +279,4 @@ def test_a_row_is_what_its_record_says(node, mode, number):
         history.check("DuckDB")
     history.check(*(READERS if number >= 10 else ["PyIceberg"]))
     verdict = history.run(f"table verify {history.topic.name}", expect=None)
-    assert re.search(": (0 differences|not shown to be right)", verdict), verdict
+    assert re.search(": (0 differences|the result is inconclusive)", verdict), verdict

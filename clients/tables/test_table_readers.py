@@ -100,7 +100,7 @@ def filled(module_servers, node, readers):
         topic.rows, topic.schema = topic.expected(), rows.schema_of(topic.catalog.metadata(topic.name))
         # Some cases have values that fit no column. Verify then fails, without having found a difference.
         verdict = chronik("table", "verify", topic.name, "-b", node.bootstrap, expect=None)
-        assert re.search(": (0 differences|not shown to be right)", verdict), verdict
+        assert re.search(": (0 differences|the result is inconclusive)", verdict), verdict
         return topic
 
     return fill

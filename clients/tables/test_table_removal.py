@@ -65,7 +65,8 @@ def test_no_object_has_an_erased_value_and_no_new_table_brings_it_back(broker, b
     [row] = duckdb.ask(Catalog.of(broker), "query", re.search(r"(?s)```sql\n(.*?)```", GUIDE.read_text())[1])
     [offsets] = row.values()
     assert_contains(run(f"table erase orders --offsets {offsets}", expect="failure"), "erases 3 rows", "--yes")
-    assert_contains(run(f"table erase orders --offsets {offsets} --yes"), "erased 3 rows", "which go by", "Not touched")
+    said = run(f"table erase orders --offsets {offsets} --yes")
+    assert_contains(said, "erased 3 rows", "which expire by", "Not touched")
     assert query("orders", "id") == [1, 2, 3]
     assert "'jam'" in stored(bucket, "orders")
 

@@ -74,10 +74,12 @@ pub fn pending(client: &mut Client) -> Result<Vec<String>, Error> {
         match client.ask(Some(id), "the pending deletions", &ListPendingDeletions {}) {
             Ok(pending) => {
                 all.extend(pending.deletions);
-                unknown.extend(
-                    (!pending.unknown.is_empty())
-                        .then(|| format!("broker {id} cannot tell all: {}", named(&pending.unknown))),
-                );
+                unknown.extend((!pending.unknown.is_empty()).then(|| {
+                    format!(
+                        "broker {id} cannot list all of its pending deletions: {}",
+                        named(&pending.unknown)
+                    )
+                }));
             }
             Err(error) if error.is_denied() => return Err(error),
             Err(error) => unknown.push(format!("broker {id} cannot be asked: {error}")),

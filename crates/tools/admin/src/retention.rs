@@ -216,18 +216,22 @@ impl fmt::Display for Loss {
             (
                 shortened,
                 "shortens the retention of",
-                format!("of {held}, about {expiring} would go for good now"),
+                format!("of {held}, about {expiring} would be deleted permanently now"),
             ),
             (
                 compacted,
                 "switches compaction on for",
-                format!("of {compactable}, only the last of each key would stay, and none without a key"),
+                format!(
+                    "of {compactable}, only the last record of each key would be kept, and no record without a key"
+                ),
             ),
-            (unknown, "may delete records of", "how many could not be measured".to_owned()),
+            (unknown, "may delete records of", "the number could not be measured".to_owned()),
             (
                 tables,
                 "shortens the retention of the table",
-                "older rows would go for good, also those that the topic no longer has".to_owned(),
+                "older rows would be deleted permanently, including those whose records the topic no \
+                 longer has"
+                    .to_owned(),
             ),
         ];
         let sentences = sentences.iter().filter(|(topics, ..)| !topics.is_empty());

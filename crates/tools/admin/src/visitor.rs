@@ -36,7 +36,7 @@ pub struct Visitor {
 pub enum Refusal {
     #[error("the visitor has left")]
     Left,
-    #[error("these records take more memory than the console has for you; use the command line")]
+    #[error("these records exceed the console's memory limit; use the command line")]
     Memory,
 }
 

@@ -92,7 +92,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     }
     printer.rows(&view)?;
     if history.iter().any(is_earlier) {
-        printer.line("If the topic was undeleted, what the earlier one had at its deletion is back.")?;
+        printer.line("If the topic was undeleted, the records that it had when it was deleted are back.")?;
     }
     Ok(())
 }

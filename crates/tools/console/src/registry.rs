@@ -54,8 +54,9 @@ impl Registry {
 
     fn ask(&self, request: Request, timeout: Duration) -> Result<Json> {
         let response = wait(self.0.ask(request), timeout)??;
-        let response =
-            response.context("Another registry still leads: send this to it, or use the command.")?;
+        let response = response.context(
+            "Another schema registry is still the leader: send this change to it, or use the command line.",
+        )?;
         let json = Json::parse(&response.body)?;
         if response.status >= 300 {
             bail!(Refusal::new(response.status, &json));

@@ -67,8 +67,8 @@ pub(super) fn examine_tiering(state: &ClusterState, node: &NodeConfig, report: &
                 counted(names.len(), "topic")
             ));
             report.different.push(
-                "small remote segments are merged, unless chronik.tier.merge.bytes=0, and what a restore needs is saved \
-                 under .chronik/ in the bucket, unless chronik.tier.save.interval.ms=0"
+                "small remote segments are merged (unless chronik.tier.merge.bytes=0), and the state needed for a \
+                 restore is saved under .chronik/ in the bucket (unless chronik.tier.save.interval.ms=0)"
                     .to_owned(),
             );
         }

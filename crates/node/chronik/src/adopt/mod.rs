@@ -120,7 +120,8 @@ fn node(loaded: &Loaded, file: &Path, report: &mut Report) -> Result<()> {
     report.warnings.extend(here.notes);
     ensure!(
         !here.lacks_files,
-        "keys, certificates or users of a listener, or files of the object store, are missing: provide those that the warnings name"
+        "files are missing for a listener (keys, certificates or users) or for the object store: provide those that \
+         the warnings name"
     );
     kafka3::examine(&state, loaded.node.node_id, &layers, report);
     if loaded.node.is_broker && !loaded.file.contains_key("log.flush.interval.messages") {

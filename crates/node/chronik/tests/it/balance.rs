@@ -279,7 +279,7 @@ fn leaders_follow_their_topics_rack_unless_the_topic_is_excluded() {
     run("topic create orders -p 2 -r 2 --config chronik.leader.rack=b");
     run("topic alter orders -p 4");
     wait_until("the leaders in rack b", || is_led_by(2));
-    wait_until("no advice", || doctor().contains("no move is worth making"));
+    wait_until("no advice", || doctor().contains("no replica move would improve the balance enough"));
 
     run("topic alter orders --set chronik.leader.rack=a");
     wait_until("the advice", || doctor().contains("ok       balance       4 leaderships should move"));

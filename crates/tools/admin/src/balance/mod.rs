@@ -116,7 +116,7 @@ impl Survey {
             return if unknown.is_empty() {
                 measured
             } else {
-                format!("{measured}, but unknown of broker {unknown}")
+                format!("{measured}, but not known for broker {unknown}")
             };
         }
         let why = match self.status {
@@ -124,7 +124,7 @@ impl Survey {
             Some(_) if self.is_in(BalanceMode::Off) => "chronik.balance is off",
             Some(_) => "the controller has only just begun to measure it",
         };
-        format!("the load is unknown ({why}), so counts stand in for it")
+        format!("the load is unknown ({why}), so replica and leader counts are used instead")
     }
 }
 

@@ -62,7 +62,8 @@ fn waiting(Advice { survey, .. }: &Advice) -> Finding {
 fn verdict(Advice { survey, plan }: &Advice) -> Finding {
     let repair = plan.moves.iter().find(|one| one.reason.is_repair());
     let Some(first) = repair.or(plan.moves.first()) else {
-        return Finding::fine(ABOUT, "no move is worth making").because(survey.basis());
+        return Finding::fine(ABOUT, "no replica move would improve the balance enough")
+            .because(survey.basis());
     };
     let gains: Vec<String> = FIGURES.iter().filter_map(|figure| figure.gain(&plan.brokers)).collect();
     let mut finding = if repair.is_some() || gains.is_empty() {

@@ -190,7 +190,10 @@ fn judge_target(Queue { group, name, copies, sources, .. }: &Queue, target: &Tar
     }
     let largest = sources.iter().max_by_key(|(_, limit)| *limit);
     if let Some((topic, limit)) = largest.filter(|(_, limit)| *copies && *limit > target.bytes_max) {
-        let text = format!("takes {} bytes, but records of {topic} may have {limit}", target.bytes_max);
+        let text = format!(
+            "accepts at most {} bytes, but records of {topic} may have up to {limit}",
+            target.bytes_max
+        );
         // Suggest twice the limit, because the copy in a dead letter is uncompressed and has extra headers.
         let remedy = set(&format!("{LIMIT_KEY}={}", (limit * 2).min(i32::MAX.into())));
         findings.push(Finding::warning(ABOUT, about(&text), remedy));
@@ -258,7 +261,7 @@ mod tests {
         finds(Wrong, "not enabled", |queue, _, _| target(queue).is_enabled = false);
         finds(Warning, "compacted", |queue, _, _| target(queue).is_compacted = true);
         finds(Wrong, "compacted", |queue, _, _| (queue.copies, target(queue).is_compacted) = (false, true));
-        finds(Warning, "takes 999 bytes", |queue, _, _| target(queue).bytes_max = 999);
+        finds(Warning, "accepts at most 999 bytes", |queue, _, _| target(queue).bytes_max = 999);
         finds(Fine, "can write", |queue, _, _| (queue.copies, target(queue).bytes_max) = (false, 999));
         finds(Wrong, "too few replicas", |queue, _, _| target(queue).unwritable = 1);
         finds(Wrong, "too_large", |queue, _, _| queue.blocked.push("too_large".into()));

@@ -34,10 +34,11 @@ pub fn deferred(group: &str, deferred: &Deferred) -> Vec<Finding> {
     let full = deferred.partitions.iter().filter(|one| one.is_full);
     let full: Vec<String> = full.map(|one| format!("{}-{}", one.topic, one.partition)).collect();
     if !full.is_empty() {
-        let text = format!("group {group}: so many records wait that they hold up those behind them");
+        let text =
+            format!("group {group}: so many records are paused or blocked that later records are held up");
         let remedy = format!(
-            "fix what makes them fail or wait, or raise the group's {LIMIT_KEY}; if they are fewer than that, raise the \
-             brokers' chronik.services.memory.bytes"
+            "fix what makes them fail or wait, or raise the group's {LIMIT_KEY}; if that limit has not been reached, \
+             raise the brokers' chronik.services.memory.bytes"
         );
         findings.push(Finding::warning(ABOUT, text, remedy).because(named(&full)));
     }

@@ -92,7 +92,7 @@ pub fn mirror(mirror: &Mirror, progress: &Progress) -> Vec<Finding> {
     let split = progress.groups.iter().filter(|one| one.has_moved && one.has_members_at_source);
     warn(
         split.map(|one| one.group.clone()).collect(),
-        "groups read on both sides, and so process records twice",
+        "groups consume from both clusters, and so process records twice",
         "stop their members at the source".to_owned(),
     );
     warn(
@@ -117,7 +117,8 @@ pub fn colliding_producers(mirror: &str, ids: &[i64]) -> Option<Finding> {
 fn held(name: &str, progress: &Progress) -> Option<Finding> {
     let topics = progress.topics.iter().filter(|topic| topic.state == MirrorState::Unfencing);
     let topics: Vec<String> = topics.map(|topic| topic.name.clone()).collect();
-    let text = format!("{name}: producers wait until a failed cut-over has opened the source again");
+    let text =
+        format!("{name}: a cut-over failed, and neither cluster accepts writes until the source is unfenced");
     let remedy = format!("if the source is lost, fail over with `chronik mirror stop {name}`");
     (!topics.is_empty()).then(|| Finding::wrong(ABOUT, text, remedy).because(named(&topics)))
 }
@@ -178,7 +179,7 @@ fn failure(name: &str, topic: &TopicProgress, keeps_more: bool) -> Option<Findin
     let keep = format!("`chronik mirror stop {name} --topic {}` keeps the copy as it is", topic.name);
     let effect = match failure.remedy {
         Remedy::Truncate => "saves and truncates what the source lacks",
-        Remedy::AcceptGaps => "goes on without what was missed, and --anew copies the topic again",
+        Remedy::AcceptGaps => "resumes copying without the missed records, and --anew copies the topic again",
         Remedy::Recall => {
             "saves and truncates what the source lacks, and `chronik tier recall --cancel` resumes the uploads"
         }

@@ -20,14 +20,14 @@ pub(super) fn check(client: &mut Client, broker: NodeId) -> Option<Finding> {
     }
     if recovery.waiting_partitions > 0 {
         let text = format!("the quorum was recovered, and the logs of {waiting} are yet to be compared");
-        let remedy =
-            "if this lasts, first mend the problems of logs and tasks below: an unclean election does not";
+        let remedy = "if this lasts, first fix the log and task problems listed below; an unclean election will \
+            not help";
         return Some(Finding::wrong("recovery", text, remedy));
     }
     (!recovery.is_confirmed).then(|| {
         Finding::warning(
             "recovery",
-            "the quorum was recovered, so nothing is deleted unasked, uploaded or balanced, and disks fill up",
+            "the quorum was recovered, so automatic deletion, uploads and balancing are suspended, and disks fill up",
             "check what `chronik cluster review-recovery` lists, and then run it with --confirm",
         )
     })

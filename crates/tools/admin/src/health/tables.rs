@@ -56,7 +56,8 @@ pub fn table(table: &Table) -> Vec<Finding> {
             totals.diverged_offsets,
             "offset",
             "lost by the topic after they were written to the table",
-            "check the rows of the offsets in the table's property chronik.gaps: each may have two, or none in an upsert table",
+            "check the rows for the offsets in the table's property chronik.gaps: an offset may have two rows, or none \
+             in an upsert table",
         ),
         (
             totals.bad_records,

@@ -42,6 +42,7 @@ fn hanging(client: &mut Client, facts: &Facts) -> Result<Option<Finding>, Error>
     names.dedup();
     let remedy = "`chronik transaction why` shows the command that aborts each";
     let finding = Finding::wrong(ABOUT, counted(found.len(), "hanging transaction"), remedy);
-    let why = "consumers of committed records wait, and no coordinator will end the wait";
+    let why = "consumers with isolation.level=read_committed are blocked, and no coordinator will end these \
+        transactions";
     Ok(Some(finding.because(format!("{}: {why}", named(&names)))))
 }

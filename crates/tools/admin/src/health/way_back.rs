@@ -26,7 +26,7 @@ pub fn way_back(client: &mut Client, facts: &Facts) -> Vec<Finding> {
         acls.iter().filter_map(of).collect::<SortedSet<_>>().into_iter().map(str::to_owned).collect()
     };
     let remarks: [(&str, Vec<String>); 8] = [
-        ("Kafka would name the users of tokens without the prefix", user_prefixes(client, facts)),
+        ("Kafka would name OAuth users without the prefix", user_prefixes(client, facts)),
         ("Kafka would ignore the ACLs of the groups of users", user_groups(Acl::user_group)),
         (
             "before going back to Kafka, which would allow what they deny, replace the DENY ACLs of the groups",
@@ -39,11 +39,12 @@ pub fn way_back(client: &mut Client, facts: &Facts) -> Vec<Finding> {
             groups(client),
         ),
         (
-            "for reads in their zone Kafka needs client.rack, and the selector in its files; it would ignore",
+            "to fetch from followers, Kafka needs client.rack, and replica.selector.class in its files; it \
+             would ignore",
             zone_settings(client, facts),
         ),
         (
-            "before going back to Kafka, which reads them only there, add to each node's file",
+            "before going back to Kafka, which ignores these dynamic settings, add them to each node's file",
             share_limits(client, facts),
         ),
     ];

@@ -28,8 +28,9 @@ pub(super) fn read_login(path: &Path) -> Result<(String, Option<String>)> {
     let text = format(&all);
     ensure!(
         text.len() <= BYTES_MAX,
-        "{shown} and its stores take {} bytes, and a setting holds {BYTES_MAX}. If a public authority has signed the \
-         source's certificates, leave ssl.truststore.location out; otherwise use a store with only that authority",
+        "{shown} and its key and trust stores take {} bytes, but a setting can hold at most {BYTES_MAX}. If a public \
+         authority has signed the source's certificates, leave ssl.truststore.location out; otherwise use a store with \
+         only that authority",
         text.len()
     );
     Ok((text, servers))

@@ -209,7 +209,7 @@ impl Mirror {
         let applies = |state| verb.applies(state, is_named);
         let mut topics = self.topics_in(&applies);
         if topics.is_empty() && self.topics_in(&|state| state == verb.state()).is_empty() {
-            bail!("no topic can be {} next: {}", verb.state(), self.states());
+            bail!("no topic can change to the state {}: {}", verb.state(), self.states());
         }
         self.set(client, &topics, verb.state())?;
         let forwards = verb == Verb::Forward;

@@ -134,8 +134,8 @@ impl Mirror {
             format!("{} ({}): {}", one.item(), one.difference.verdict, one.difference.text)
         };
         bail!(
-            "nothing has moved, because of {}:\n  {}\nFix each, or do without it, as in --exclude '{}'. `chronik \
-             mirror verify {}` lists all",
+            "nothing has moved, because of {}:\n  {}\nFix each, or exclude it, as in --exclude '{}'. `chronik mirror \
+             verify {}` lists all",
             counted(obstacles.len(), "difference"),
             joined(obstacles.iter().take(LISTED_MAX).map(line), "\n  "),
             obstacles[0].item(),
@@ -251,7 +251,7 @@ impl Mirror {
             if follows && there.finished > 0 && !there.has_members {
                 let count = counted(there.finished as usize, "offset");
                 let text = format!(
-                    "{count} after its start are finished at the source, and would be delivered again"
+                    "{count} after its start offset are finished at the source, and would be delivered again"
                 );
                 found.add(Verdict::Differs, name, "(finished)", text);
             }
@@ -307,9 +307,9 @@ impl Mirror {
         }
         for (at, offset) in ahead {
             let text = format!(
-                "its offset in partition {} is {offset} at the source, {} here; if it was only tried here, it would \
-                 skip those records, and `chronik group delete {name}` lets it follow again, and drops all its \
-                 offsets here, in other topics too",
+                "its offset in partition {} is {offset} at the source, {} here; if the group only ran here as a test, \
+                 it would skip the records in between. `chronik group delete {name}` makes it follow the source again, \
+                 but drops all its offsets here, in other topics too",
                 at.1, here[at]
             );
             found.add(Verdict::Differs, name, &at.0, text).impact =

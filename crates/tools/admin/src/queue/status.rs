@@ -92,21 +92,22 @@ impl Status {
     pub fn notes(&self) -> Vec<String> {
         let mut notes = vec![match &self.dead {
             Dead::Letters { topic, is_complete: true } => {
-                format!("Dead: letters in {topic} that have not been put back.")
+                format!("Dead counts the dead letters in {topic} that have not been redriven.")
             }
             Dead::Letters { topic, is_complete: false } => {
-                format!("Dead: at least this many letters in {topic} have not been put back; not all were counted.")
+                format!("Dead is a lower bound: not all dead letters in {topic} were counted.")
             }
             Dead::Discarded => {
-                "Dead: records discarded since the leader loaded the partition; the group has no dead-letter topic."
+                "Dead counts the records discarded since the leader loaded the partition; the group has no \
+                 dead-letter topic."
                     .to_owned()
             }
             Dead::Unknown(reason) => format!("Dead letters were not counted: {reason}"),
         }];
         if self.rows.iter().any(|row| row.counts.in_flight.is_none()) {
             notes.push(
-                "Only a Chronik leader tells what is waiting and in flight. Without one, start offset and oldest \
-                 record may trail.".to_owned(),
+                "Only Chronik leaders report waiting and in-flight records. For other partitions, the start offset and \
+                 the oldest record may be out of date.".to_owned(),
             );
         }
         notes

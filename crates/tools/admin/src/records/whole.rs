@@ -49,9 +49,13 @@ pub fn read_to_end(
         let event =
             event.map_err(|error| reader.explain(&format!("read {}", topic.name), error).advertised())?;
         let Event::Fetched(data) = event else {
-            bail!("{} was cut while it was read; try again", topic.name)
+            bail!("{} was truncated or trimmed while it was being read; try again", topic.name)
         };
-        ensure!(client.env().elapsed() < deadline, "the leaders of {} send nothing; try again", topic.name);
+        ensure!(
+            client.env().elapsed() < deadline,
+            "timed out fetching from the leaders of {}; try again",
+            topic.name
+        );
         let index = data.index;
         if data.next <= data.from {
             continue;

@@ -147,7 +147,7 @@ impl Reader {
         }
         let Some(cluster) = &self.chosen else { return Ok(None) };
         let schemas = SavedSchemas::load(&self.bucket, cluster).await;
-        let schemas = schemas.context("read the saved schemas (--skip-schemas does without them)")?;
+        let schemas = schemas.context("read the saved schemas (--skip-schemas restores without them)")?;
         let name = schemas_topic(saved);
         let topic = saved.topics.all.values().find(|topic| topic.name == name).cloned();
         // The first schema may be saved before the list of topics includes the registry's topic. Then assume default
@@ -159,7 +159,7 @@ impl Reader {
 
     async fn saved(&mut self, selection: &Selection, target: Option<TopicId>) -> Result<Option<Saved>> {
         let loaded = restore::load(&self.bucket).await;
-        for (cluster, saved) in loaded.context("read the saved state (--ignore-saved does without it)")? {
+        for (cluster, saved) in loaded.context("read the saved state (--ignore-saved restores without it)")? {
             self.clusters.entry(cluster).or_default().merge(saved);
         }
         if self.chosen.is_none() {

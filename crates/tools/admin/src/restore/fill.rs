@@ -223,7 +223,7 @@ impl<'a> Target<'a> {
                     // being replaced, and a log start offset cannot be lowered again.
                     if wanted.has_hole && !self.options.selection.accept_holes {
                         let text = format!(
-                            "{id}: the bucket has a hole before offset {}; --accept-holes begins there",
+                            "{id}: the bucket has a hole before offset {}; --accept-holes restores from that offset on",
                             missing.end
                         );
                         outcomes.insert(topic.name.clone(), Outcome::Failed(text));

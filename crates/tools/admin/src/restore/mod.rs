@@ -152,8 +152,8 @@ impl Warnings {
 
     fn missing(&mut self, partition: &str, Range { start, end }: &Range<Offset>) {
         self.add(format!(
-            "{partition} begins at offset {end}: of those from {start} on, the bucket lacks some. `chronik tier cat` \
-             reads the rest"
+            "{partition} begins at offset {end}, because the bucket lacks some of the earlier offsets from {start} on. \
+             `chronik tier cat` reads those that it has"
         ));
     }
 }
@@ -276,7 +276,7 @@ impl<'a> Restore<'a> {
             for name in &selection.topic {
                 ensure!(
                     contents.topics.contains_key(name),
-                    "the bucket has no topic {name}; --dry-run alone lists all"
+                    "the bucket has no topic {name}; --dry-run without --topic lists its topics"
                 );
             }
         }

@@ -203,14 +203,17 @@ impl Table {
             if has_all && last.rows == 0 {
                 break None;
             } else if searches > SEARCHES_MAX {
-                break Some(format!("{name} keeps getting such rows: stop their producer, and repeat this"));
+                break Some(format!(
+                    "matching rows keep arriving in {name}: stop their producer, and run this again"
+                ));
             } else if !has_all && self.status.state != TableState::Active {
                 break Some(format!(
-                    "{name} is off, and has not read all records: switch it on, and repeat this"
+                    "table {name} is switched off, and has not read all records: switch it on, and run this again"
                 ));
             } else if !has_all && crate::platform::elapsed() >= deadline {
                 break Some(format!(
-                    "{name} has not read all records, as behind an open transaction: repeat this once it has caught up"
+                    "table {name} has not read all records, perhaps because a transaction is open: run this again once \
+                     it has caught up"
                 ));
             } else if !has_all {
                 client.sleep(LAG_PAUSE);
@@ -243,7 +246,7 @@ impl Table {
         let erasure = self.status.erasure?;
         Some(match (erasure.gone_ms, erasure.deadline_ms) {
             (Some(ms), _) => format!("gone from all files since {}", time::format(Millis(ms))),
-            (None, Some(ms)) => format!("in earlier snapshots, which go by {}", time::format(Millis(ms))),
+            (None, Some(ms)) => format!("in earlier snapshots, which expire by {}", time::format(Millis(ms))),
             (None, None) => {
                 "in earlier snapshots, which stay while chronik.table.maintenance is false".to_owned()
             }

@@ -49,7 +49,7 @@ pub struct Arguments {
 pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
     let Resource { kind, pattern, name } = &arguments.resource;
     if *pattern == PatternType::Prefixed || name == WILDCARD {
-        bail!("name one resource, in full");
+        bail!("name a single resource, without a wildcard or a prefix");
     }
     let mut client = connect.client();
     let mut acls = client.acls()?;

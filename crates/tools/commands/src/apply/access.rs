@@ -102,7 +102,7 @@ fn prune_users(planner: &mut Planner<'_>, own: Option<&str>) -> Result<()> {
     let is_hidden = listed.as_ref().is_some_and(|one| one.value.is_none() && one.source != Source::Default);
     ensure!(
         !is_hidden || !planner.pruning.covers(Kind::Users, ""),
-        "these brokers hide super.users, which must be spared: prune users only with --prefix"
+        "these brokers hide super.users, so --prune could delete a super user: prune users only with --prefix"
     );
     let super_users = listed.and_then(|setting| setting.value).unwrap_or_default();
     for credentials::User { name, .. } in credentials::find(&mut planner.client, None)?.unwrap_or_default() {

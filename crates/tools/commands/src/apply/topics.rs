@@ -39,7 +39,7 @@ fn create(planner: &mut Planner<'_>, wanted: &file::Topic) -> Result<()> {
     ];
     phrases.extend(new.settings.iter().map(|(key, value)| format!("{key}={value}")));
     let may_exist = planner.declared.mirrors_topic(&new.name);
-    phrases.extend(may_exist.then(|| "unless a mirror has brought it".to_owned()));
+    phrases.extend(may_exist.then(|| "unless a mirror has created it".to_owned()));
     let line = format!("+ topic {}: {}", new.name, phrases.join(", "));
     planner.add(line, Change::CreateTopic { topic: new, may_exist });
     Ok(())

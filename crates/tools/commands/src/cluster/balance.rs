@@ -236,7 +236,7 @@ pub fn spread(execution: &Execution, printer: &mut Printer) -> Result<()> {
     let plan = Plan::new(cluster, planned);
     let is_done = run(execution, &mut client, printer, cluster, &plan, |_| ())?;
     if is_done && heals {
-        printer.line("lost replicas have been made again; run this again to even out the brokers")?;
+        printer.line("lost replicas have been replaced; run this again to even out the brokers")?;
     } else if is_done {
         printer.line("replicas and leaderships are spread evenly, as far as load, racks and disks allow")?;
     }

@@ -133,7 +133,7 @@ pub fn drain(node: i32, path: &str, execution: &Execution, printer: &mut Printer
     }
     let (again, _) = plan_drain(client, node, path)?;
     if again.left() > 0 {
-        bail!("{path} has got {} meanwhile: run this again", counted(again.left(), "replica"));
+        bail!("{path} has received {} during the drain: run this again", counted(again.left(), "replica"));
     }
     // Fail if the broker has replicas that it cannot serve. DescribeLogDirs does not list them, so they may still be
     // in this directory.
@@ -217,7 +217,7 @@ fn run(
         for (node, rate) in &former {
             let undo =
                 rate.as_ref().map_or_else(|| format!("--unset {RATE}"), |rate| format!("{RATE}={rate}"));
-            note!("the limit stays until: chronik config set --broker {node} {undo}");
+            note!("the throttle stays in place; to undo it, run: chronik config set --broker {node} {undo}");
         }
     })?;
     for (node, rate) in former {

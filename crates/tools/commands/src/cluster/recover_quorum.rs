@@ -22,7 +22,8 @@ use crate::Printer;
 pub(super) const RISKS: [&str; 4] = [
     "Later changes of the metadata are lost. Deleted topics, users, passwords and tokens are back, and so are revoked rights.",
     "Settings are as they were then: a shorter retention applies again, and mirrors and schedules run as they did.",
-    "The logs of later topics and partitions are set aside, without what is only in the bucket: `chronik tier cat` prints that.",
+    "The logs of topics and partitions created later are set aside. That excludes records that are only in the bucket: \
+     read those with `chronik tier cat`.",
     "Records that the elected log lacks are set aside too. `chronik salvage DIRECTORY` lists both kinds on each broker.",
 ];
 
@@ -117,7 +118,7 @@ fn read(source: &Path, until: Option<Offset>) -> Result<(MetadataCopy, Option<St
         let cluster_id = folder.ancestors().take(3).find_map(cluster_of);
         return Ok((MetadataCopy::read(&*RealDisk::shared(), &folder, until)?, cluster_id));
     }
-    ensure!(until.is_none(), "an exported copy has no single records: give --until together with --export");
+    ensure!(until.is_none(), "--until cannot be applied to an exported copy: give it together with --export");
     let mut bytes = Vec::new();
     let mut file: Box<dyn Read> =
         if is_stdin { Box::new(stdin()) } else { Box::new(std::fs::File::open(source)?) };
@@ -195,8 +196,8 @@ fn recover(
     RISKS.iter().try_for_each(|risk| printer.line(format!("- {risk}")))?;
     if !arguments.execute {
         printer.line(
-            "Nothing was changed. Of the copies with your topics, take the one with the highest epoch, and then offset. \
-             Stop all nodes, and add --execute on one controller.",
+            "Nothing was changed. Of the copies that have your topics, choose the one with the highest epoch; if \
+             epochs are equal, the highest offset. Stop all nodes, and add --execute on one controller.",
         )?;
         return Ok(None);
     }

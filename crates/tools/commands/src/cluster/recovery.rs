@@ -46,8 +46,8 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
                 missing.is_empty(),
                 "the elections wait for broker {missing}: start it, or first run `chronik cluster review-recovery --without {missing}`"
             );
-            let pending =
-                pending(&mut client, &recovery).context("ask what would be deleted, which --yes skips")?;
+            let pending = pending(&mut client, &recovery)
+                .context("list the pending deletions (--yes skips this check)")?;
             pending.map_or(Ok(()), |text| confirm(&text))?;
         }
         client.confirm_recovery()?;
@@ -93,7 +93,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         return printer.line("The recovery is confirmed.");
     }
     printer.line(
-        "Nothing is deleted unasked, uploaded or balanced until you add --confirm. Before that, check:",
+        "Automatic deletion, uploads and balancing are suspended until you add --confirm. Before that, check:",
     )?;
     RISKS.iter().try_for_each(|risk| printer.line(format!("- {risk}")))?;
     if recovery.waiting_partitions > 0 {
@@ -110,7 +110,7 @@ fn pending(client: &mut Client, recovery: &Recovery) -> Result<Option<String>> {
     let mut lines = deletions::pending(client)?;
     if recovery.waiting_partitions > 0 {
         let waiting = counted(recovery.waiting_partitions, "partition");
-        lines.push(format!("{waiting} cannot tell before an election"));
+        lines.push(format!("unknown for {waiting} until a leader is elected"));
     }
     Ok((!lines.is_empty()).then(|| {
         let lines = lines.join("\n- ");

@@ -84,8 +84,7 @@ pub(super) fn print(rows: &[Row], printer: &mut Printer) -> Result<()> {
     printer.rows(&view)?;
     match rows.iter().filter(|row| row.end.is_none()).count() {
         0 => Ok(()),
-        count => {
-            printer.line(format!("This leaves out {} whose end is unknown.", counted(count, "partition")))
-        }
+        count => printer
+            .line(format!("The lag leaves out {} whose end offset is unknown.", counted(count, "partition"))),
     }
 }

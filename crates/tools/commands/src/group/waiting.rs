@@ -72,7 +72,8 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     printer.document(&json!({ "group": group, "partitions": partitions, "paused": paused, "keys": keys }))?;
     if deferred.summary().is_none() {
         return printer.line(printable(&format!(
-            "no record of {group} is paused or blocked; a new leader knows that only once a worker has fetched"
+            "no record of {group} is paused or blocked; after a leader change, such records show only once a worker \
+             has fetched"
         )));
     }
     printer.rows(&partitions)?;

@@ -19,8 +19,10 @@ pub struct Delete {
 }
 
 pub fn pause(selection: &Selection, printer: &mut Printer) -> Result<()> {
-    let next =
-        format!("`chronik mirror resume {}` goes on; the source's retention does not wait", selection.name);
+    let next = format!(
+        "`chronik mirror resume {}` resumes copying; meanwhile the source's retention keeps deleting records",
+        selection.name
+    );
     apply(selection, Verb::Pause, &next, printer)
 }
 

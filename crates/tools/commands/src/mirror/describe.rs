@@ -110,7 +110,9 @@ fn next(mirror: &Mirror) -> String {
     } else if has(&|state| state == MirrorState::Recovering) {
         "topics are being compared with the source, and are copied after that".to_owned()
     } else if has(&MirrorState::forwards) {
-        format!("when only transactional producers are unmoved, run `chronik mirror cutover {name}`")
+        format!(
+            "when only transactional producers still write to the source, run `chronik mirror cutover {name}`"
+        )
     } else if has(&MirrorState::is_read_only) {
         format!(
             "to move here, run `chronik mirror forward {name}`; to fail over, `chronik mirror stop {name}`"

@@ -41,7 +41,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     }
     let (recovery, effect) = match (arguments.anew, arguments.accept_gaps) {
         (true, _) => (Recovery::Anew, "are deleted with their groups' offsets, and copied again in full"),
-        (_, true) => (Recovery::AcceptGaps, "go on, and may keep keys that the source has deleted"),
+        (_, true) => (Recovery::AcceptGaps, "resume copying, and may keep keys that the source has deleted"),
         _ => (Recovery::Truncate, "are truncated where they differ from the source"),
     };
     if recovery == Recovery::Anew {
@@ -70,7 +70,9 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
 /// Warns about the group offsets, tables and schemas that are lost or replaced when `--anew` deletes the topics.
 fn warn_of_losses(client: &mut Client, failed: &[&Mirrored]) {
     let topics: Vec<&str> = failed.iter().map(|one| &*one.topic.name).collect();
-    note!("the groups' offsets in these topics are deleted; only those that the source has come back");
+    note!(
+        "the groups' offsets in these topics are deleted; only offsets that the source has are copied again"
+    );
     for Mirrored { topic, .. } in failed {
         match GroupOffsets::all(client, topic.id, &topic.name) {
             Ok(groups) => groups.iter().for_each(|one| note!("{} has {one}", topic.name)),

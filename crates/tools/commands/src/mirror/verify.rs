@@ -90,7 +90,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     printer.flush()?;
     if let Some(first) = obstacles.first() {
         bail!(
-            "keep the source, because of {}. Fix each that blocks, or do without it, as in --exclude '{}'",
+            "keep the source, because of {}. Fix each that blocks, or exclude it, as in --exclude '{}'",
             counted(obstacles.len(), "difference"),
             first.item()
         );

@@ -181,8 +181,8 @@ pub fn carry_out(
     let unable = execute::elect(client, to_elect.iter())?;
     if let Some(name) = unable.first() {
         note!(
-            "left out: {}, such as {name}, not led by the preferred leader, which is down or not in sync; run this \
-             again when it is",
+            "left out: {}, such as {name}, whose preferred leader is down or not in sync; run this again once it is \
+             in sync",
             counted(unable.len(), "partition")
         );
     }

@@ -68,7 +68,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
 }
 
 fn list(found: &[Truncated], printer: &mut Printer) -> Result<()> {
-    let no_report = "no report: a crash came before the truncation";
+    let no_report = "no report: the broker crashed before the truncation";
     let view = View::of(found)
         .json("topic", |one| &one.topic)
         .json("partition", |one| one.partition)

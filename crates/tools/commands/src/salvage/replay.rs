@@ -33,7 +33,7 @@ pub fn replay(mut client: Client, topic: &str, found: &[Truncated]) -> Result<u6
         let fits = usize::try_from(one.partition).is_ok_and(|index| index < count);
         if !fits {
             bail!(
-                "{topic} has {}, but records of {}-{} were truncated: give it more, or choose another topic",
+                "{topic} has {}, but records of {}-{} were truncated: add partitions to it, or choose another topic",
                 counted(count, "partition"),
                 one.topic,
                 one.partition
@@ -59,7 +59,7 @@ pub fn replay(mut client: Client, topic: &str, found: &[Truncated]) -> Result<u6
             Ok(())
         });
         written.and_then(|()| Ok(sender.flush()?)).with_context(|| {
-            format!("some of the records may be in {topic} already, which holds {total} at most")
+            format!("some records may already have been written to {topic}: at most {total}")
         })?;
     }
     Ok(total)

@@ -73,7 +73,7 @@ fn check_unused(arguments: &Arguments, target: &Target, lost: &[Identifier]) -> 
     if topics.is_empty() && !lost.is_empty() {
         let found = client
             .existing_topics(&[name::topic_of(&arguments.subject)])
-            .context("look for the subject's topic; --force does not")?;
+            .context("look for the subject's topic (--force skips this check)")?;
         topics.extend(found.into_iter().map(|topic| topic.name));
     }
     if lost.is_empty() {

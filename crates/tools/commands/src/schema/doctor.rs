@@ -79,7 +79,7 @@ fn cluster(client: &mut Client, findings: &mut Vec<Finding>) -> Result<()> {
     }
     if !without.is_empty() {
         let text = format!(
-            "no registry on broker {}: it can neither decide writes nor validate records",
+            "no registry on broker {}: it can neither handle schema writes nor validate records",
             without.join(", ")
         );
         findings.push(Finding::warning("brokers", text, "set chronik.registry.listener on every node"));
@@ -102,8 +102,9 @@ fn cluster(client: &mut Client, findings: &mut Vec<Finding>) -> Result<()> {
     } else if unnamed.len() + without.len() < brokers.len() {
         findings.push(Finding::warning(
             "way back",
-            "only Chronik parses new schemas now, and one that the old registry cannot parse closes the way back",
-            "try them on a test instance of it; once you stay, remove chronik.registry.forward.urls",
+            "only Chronik parses new schemas now; if the old registry cannot parse one, you cannot go back to it",
+            "try new schemas on a test instance of the old registry; once you will not go back, remove \
+             chronik.registry.forward.urls",
         ));
     }
     let found = match client.existing_topics(&[&topic]) {

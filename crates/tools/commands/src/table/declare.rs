@@ -84,11 +84,14 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
         declared.keeps_key |= given.keeps_key;
         declared.keeps_headers |= given.keeps_headers;
     } else {
-        ensure!(!config.is_closed, "the table of {topic} is closed, so no sample adds to it; give --columns");
+        ensure!(
+            !config.is_closed,
+            "the table of {topic} is closed, so columns are not added from a sample; give --columns"
+        );
         let sampled = sample(&mut client, topic, arguments.sample)?;
         ensure!(
             !sampled.is_empty(),
-            "the last records of {topic} have no objects of JSON; produce some, or give --columns"
+            "the last records of {topic} contain no JSON objects; produce some, or give --columns"
         );
         let known = table.as_ref().map(|table| table.columns(&mut client)).transpose()?.unwrap_or_default();
         let mut known = Declaration::parse(&known.declaration).map_err(|why| anyhow!(why))?;
@@ -100,7 +103,7 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
         ensure!(
             !has_whole
                 || declared.columns.iter().all(|(name, ty)| name != "value" || ty.to_string() == "binary"),
-            "the table's column value has whole records, and cannot take the member of that name; run \
+            "the table's column `value` holds whole records, so it cannot hold the JSON member of that name; run \
              `chronik table recreate {topic} --columns '{}'`",
             printable(&declared.to_string())
         );
@@ -138,8 +141,8 @@ pub fn recreate(arguments: &Recreate, connect: &Connect, printer: &mut Printer) 
     );
     if !arguments.yes {
         confirm(&format!(
-            "This replaces the table {name} ({}) by one of only the records that its topic has now. Queries miss rows \
-             until that has caught up.",
+            "This replaces the table {name} ({}) with a new one that has only the records now in its topic. Queries \
+             miss rows until the new table has caught up.",
             table.summary()
         ))?;
     }

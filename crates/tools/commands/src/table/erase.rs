@@ -62,7 +62,8 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
         if tables.len() > 1 && !tables[0].has_topic() {
             let others = joined(tables[1..].iter().map(|it| &it.status.name), ", ");
             obstacles.push(format!(
-                "{topic} is deleted, and has also left {others}: name each that has these records"
+                "{topic} is deleted, and has other tables too ({others}): run this for each table that has these \
+                 records"
             ));
         }
         // With `--offsets`, skip the tables of deleted topics of this name: the same offset is a different record
@@ -106,7 +107,7 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     }
     let Status { id, name, .. } = &tables[0].status;
     if tables[0].has_topic() && !id.is_empty() && Table::named(&mut client, name)?.status.id != *id {
-        obstacles.push(format!("{topic} has got a new table meanwhile: repeat this"));
+        obstacles.push(format!("the table of {topic} was replaced meanwhile: run this again"));
     }
     if results.iter().all(|one| one.rows == 0) && results.iter().any(|one| one.binary_keys > 0) {
         obstacles.push(
@@ -115,8 +116,9 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
         );
     }
     if !is_single && arguments.key.is_some() && results[0].tables > tables.len() {
-        obstacles
-            .push(format!("a deleted topic {topic} has left a table: repeat this with Alter on the cluster"));
+        obstacles.push(format!(
+            "a deleted topic named {topic} has left a table: run this again as a user with Alter on the cluster"
+        ));
     }
     let mut documents = Vec::new();
     for (table, erased) in tables.iter().zip(&results) {

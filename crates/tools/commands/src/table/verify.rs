@@ -52,7 +52,7 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     let [files, rows, records, found] =
         [(files, "file"), (rows, "row"), (records, "record"), (differences, "difference")]
             .map(|(count, what)| counted(count as usize, what));
-    let found = if differences > 0 || doubts.is_empty() { &found } else { "not shown to be right" };
+    let found = if differences > 0 || doubts.is_empty() { &found } else { "the result is inconclusive" };
     printer.line(format!("{name}: read {rows} in {files}, and compared {records}: {found}"))?;
     examples
         .iter()
@@ -60,14 +60,14 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
         .try_for_each(|example| printer.line(format!("  {}", printable(example))))?;
     if orphans > 0 {
         printer.line(format!(
-            "the next sweep is left {} that no snapshot names",
+            "the next cleanup will delete {} that no snapshot refers to",
             counted(orphans as usize, "object")
         ))?;
     }
     printer.flush()?;
     ensure!(
         differences == 0,
-        "{name} differs from its topic; `chronik table recreate {name}` makes a new table from that"
+        "{name} differs from its topic; `chronik table recreate {name}` makes a new table from the topic"
     );
     ensure!(incomplete == 0 && warnings.is_empty(), "queries of {name} may differ from its source");
     Ok(())

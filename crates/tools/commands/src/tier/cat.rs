@@ -67,7 +67,7 @@ impl Cat<'_> {
             Some(_) => Vec::new(),
             None => restore::load(&self.bucket)
                 .await
-                .context("read the log starts (--from does without them)")?
+                .context("read the log start offsets (not needed with --from)")?
                 .into_values()
                 .collect(),
         };

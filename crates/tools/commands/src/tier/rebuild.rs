@@ -87,7 +87,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         replaced().filter(|plan| plan.is_compacted).map(|plan| plan.partition.to_string()).collect();
     if !compacted.is_empty() {
         note!(
-            "warning: keys that it has written again since the restore may be missing in {}",
+            "warning: keys that the original cluster has written again since the restore may be missing in {}",
             named(&compacted)
         );
     }

@@ -134,8 +134,9 @@ fn begin(client: &mut Client, deleted: &Deleted, arguments: &Arguments) -> Resul
     match begin_as(deleted.name.clone()) {
         Err(Error::Refused { code: ErrorCode::TopicAlreadyExists, .. }) => {
             let other = format!("{}-undeleted", deleted.name);
-            begin_as(other.clone())
-                .with_context(|| format!("its name is taken, so {other} was tried; --as gives another"))
+            begin_as(other.clone()).with_context(|| {
+                format!("the topic's name is in use, so {other} was tried; choose another name with --as")
+            })
         }
         begun => Ok(begun?),
     }
@@ -149,7 +150,7 @@ fn notes(
     has_retention: bool,
 ) -> Vec<String> {
     let mut notes = vec![
-        "not returned: its topic id; restart its clients, and see `chronik doctor` where it is mirrored"
+        "the topic has a new id: restart its clients, and run `chronik doctor` on any cluster that mirrors it"
             .to_owned(),
     ];
     notes.extend(groups.iter().map(|one| match &one.obstacle {
@@ -165,14 +166,15 @@ fn notes(
     }
     if name != deleted.name {
         notes.push(format!(
-            "ACLs and schema subjects go by name: it has its own, and not those of {}",
+            "ACLs and schema subjects apply by topic name, so those of {} do not apply to the new name",
             deleted.name
         ));
     }
     notes.extend(plan.switched_off.iter().map(|(key, value)| format!("switched off: {key}={value}")));
     if plan.switched_off.iter().any(|(key, _)| key == chronik_config::TableMode::KEY) {
         notes.push(
-            "its table stays as it is; switching that key on makes a new one from the records".to_owned(),
+            "its old table stays as it is; setting chronik.table again makes a new one from the records"
+                .to_owned(),
         );
     }
     notes.extend(

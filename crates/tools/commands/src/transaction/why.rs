@@ -53,7 +53,9 @@ fn explain(open: &Open) -> String {
     let Some(state) = &open.coordinated else {
         let reason = match open.committed_by.as_deref().map(crate::output::print::printable) {
             Some(id) => format!("{id} may have committed it, but its coordinator will send no marker"),
-            None => "no transactional id that you may describe has it, so no timeout ends it".to_owned(),
+            None => {
+                "it belongs to no transactional id that you may describe, so it will not time out".to_owned()
+            }
         };
         return format!(
             "{waits} for a hanging transaction of producer {}\n  {reason}\n  \

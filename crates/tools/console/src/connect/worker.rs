@@ -102,7 +102,7 @@ impl<'a> Worker<'a> {
         let record =
             node.authorize(listener, visit.address, principal, operation, change).map_err(|code| {
                 if code == ErrorCode::RequestTimedOut {
-                    let message = "The audit log has not yet taken your earlier changes. Try again.";
+                    let message = "The audit log has not recorded your earlier changes yet. Try again.";
                     return Failure::new(StatusCode::SERVICE_UNAVAILABLE, message);
                 }
                 Failure::new(

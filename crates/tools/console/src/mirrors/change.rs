@@ -61,16 +61,16 @@ impl Step {
             verb: "recover",
             label: "Recover",
             action: Action::Recover,
-            effect: "Failed partitions are truncated where they differ from the source. The removed records, which \
-                     may be the only copy, are truncated and saved on the brokers' disks.",
+            effect: "Failed partitions are truncated where they differ from the source. The removed records, which may \
+                be the only copy, are saved on the brokers' disks.",
         },
         Step {
             verb: "cutover",
             label: "Cut over",
             action: Action::Cutover,
-            effect: "The source's topics are made to refuse producers, the rest is copied, and the topics take writes \
-                     here. It is refused while the lag is above 5 s, producers without transactions write to the \
-                     source, or something would stay behind that the mirror does not exclude.",
+            effect: "The source's topics are closed to producers, the remaining records are copied, and the topics \
+                accept writes here. The cut-over is refused if the lag is above 5 s, if non-transactional producers \
+                still write to the source, or if something that the mirror does not exclude would be left behind.",
         },
         Step {
             verb: "stop",

@@ -143,7 +143,8 @@ impl Original {
         let known = self.headers.iter().position(|(known, ..)| known == line);
         ensure!(
             known.is_some() || !line.contains(KEPT),
-            "The line {line:?} only stands for a header. Leave it as it was, delete it, or write the whole header."
+            "The line {line:?} is only a placeholder for a header. Leave it as it was, delete it, or write the whole \
+             header."
         );
         Ok(known.and_then(|index| self.headers().nth(index)))
     }

@@ -140,7 +140,7 @@ impl Target {
         let due = delivery::headers(visit)?;
         ensure!(
             due.is_empty() || self.delivers_to.is_some(),
-            "The topic is no schedule, so it would ignore the time."
+            "The topic is not a schedule, so it would ignore the delivery time."
         );
         let mut headers: Vec<_> =
             due.iter().map(|(name, value)| (name.as_bytes(), Some(value.as_bytes()))).collect();

@@ -22,8 +22,8 @@ pub struct Arguments {
 
 /// Runs `chronik chaos`. Returns when the fault is over or, for a fault with a trigger, once it is armed.
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
-    const ADVICE: &str =
-        "only `chronik dev` takes faults: start it, and name its address for them with --url";
+    const ADVICE: &str = "only `chronik dev` can inject faults: start it, and pass the fault address that it prints \
+        with --url";
     let body = Body { content: serde_json::to_vec(&arguments.fault)?.into(), ..Body::empty(None) };
     let (_, answer) = url::exchange("POST", &arguments.url, body, &NoOverrides).context(ADVICE)?;
     let answer: Value = serde_json::from_slice(&answer).unwrap_or_default();
