@@ -235,7 +235,7 @@ def test_a_cluster_lives_through_its_operations(release, kubelet, load):
 
     # The first pod is the one that began the cluster.
     release.replaced(lambda: release.follow("delete pvc"), "kafka-0")
-    assert "begins it" not in kubelet.pod("kafka-0").program.output()
+    assert "forms a new cluster" not in kubelet.pod("kafka-0").program.output()
     release.settled(3)
     clients.survived("a volume lost")
 

@@ -136,7 +136,7 @@ def test_the_replicas_of_a_killed_broker_are_made_again_in_its_rack(story):
     proc.wait_until("broker 6 has every partition", is_healed, timeout=900, every=1)
     why = tools.chronik("cluster", "why", f"{story.topic}-{index}", "-b", story.bootstrap)
     print(why)
-    assert "automatically: broker 3 stays away" in why
+    assert "automatically: broker 3 is still down" in why
 
 
 def test_nothing_is_lost(story):

@@ -21,7 +21,7 @@ def volume_findings(cluster):
     # Doctor also checks this machine, and adds a line to its output if it finds a problem there.
     output = tools.chronik("doctor", "-b", cluster.bootstrap, "-o", "json", expect=None)
     findings, _ = json.JSONDecoder().raw_decode(output)
-    return [one for one in findings if "this volume is the limit" in one["text"]]
+    return [one for one in findings if "this volume has reached its limit" in one["text"]]
 
 
 @pytest.mark.parametrize(("limit", "spec", "settings", "partitions", "load"), [
@@ -33,7 +33,8 @@ def test_a_saturated_volume_is_reported_while_it_lasts(servers, limit, spec, set
     def is_reported():
         found = volume_findings(cluster)
         assert [one["state"] for one in found] == ["warning"]
-        assert f"device {device} (logs of {node.data}): this volume is the limit, in {limit}" in found[0]["text"]
+        wanted = f"device {device} (logs of {node.data}): this volume has reached its limit in {limit}"
+        assert wanted in found[0]["text"]
 
     cluster, [volume] = cluster_on_devices(servers, 1, spec, settings)
     number = volume.folder.stat().st_dev

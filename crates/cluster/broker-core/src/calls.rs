@@ -62,7 +62,8 @@ impl Handlers {
         let service = Arc::clone(service);
         let handler: Box<Handler> = Box::new(move |caller, request, version| {
             let request: Box<dyn Any> = request;
-            let request = request.downcast().expect("a row reads the request of its own call");
+            let request =
+                request.downcast().expect("a call's handler only gets requests of that call's type");
             let answer = handle(Arc::clone(&service), caller, *request);
             Box::pin(async move {
                 answer.await.map_or_else(Into::into, |answer| encode_response(&answer, version))

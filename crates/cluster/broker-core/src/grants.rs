@@ -21,7 +21,7 @@ pub enum GrantError {
         "{owner}, who set {setting}, lacks {operation:?} on {topic}; allow that, or set it again as a user who has it"
     )]
     Denied { owner: Name, setting: &'static str, operation: Operation, topic: Name },
-    #[error("a newer release has stored who set {setting}; set it again")]
+    #[error("the owner of {setting} is stored in a newer release's format; set it again")]
     UnknownFormat { setting: &'static str },
 }
 

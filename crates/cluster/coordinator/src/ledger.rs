@@ -214,7 +214,7 @@ impl<S: CoordinatorState, T, R> Ledger<S, T, R> {
     }
 
     /// Removes and returns the batches to append, in order.
-    #[must_use = "the ledger relies on it"]
+    #[must_use = "the ledger assumes that the caller appends these batches"]
     pub fn appends(&mut self) -> Vec<Append> {
         std::mem::take(&mut self.appends)
     }

@@ -58,7 +58,7 @@ impl Obstacles {
         }
         self.is_quorum_too_small = voters.len() < 3;
         let cure = if self.is_quorum_too_small {
-            "it needs three voters to do without one".to_owned()
+            "it needs at least three voters to tolerate the loss of one".to_owned()
         } else {
             format!("wait for {} to catch up", nodes("voter", behind.iter().map(|voter| voter.id.0)))
         };
@@ -149,7 +149,9 @@ mod tests {
         assert_eq!(check(&[9000, 9000, 9000, 9000, -1]), (String::new(), false));
         let awaited = "the quorum would lose its majority: wait for voter 3 to catch up";
         assert_eq!(check(&[9000, 9000, 7000]), (awaited.to_owned(), true));
-        assert!(matches!(check(&[9000, 9000]), (text, false) if text.contains("needs three voters")));
+        assert!(
+            matches!(check(&[9000, 9000]), (text, false) if text.contains("needs at least three voters"))
+        );
         assert!(matches!(check(&[]), (text, true) if text.contains("no controller answers")));
     }
 

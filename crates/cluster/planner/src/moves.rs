@@ -62,7 +62,7 @@ pub enum Obstacle {
     NoBroker,
     #[error("it would be in fewer racks")]
     NoRack,
-    #[error("no broker that its racks allow has enough disk space")]
+    #[error("no broker in a suitable rack has enough disk space")]
     NoRoom,
     #[error("too few of its replicas are in sync")]
     OutOfSync,

@@ -42,7 +42,7 @@ pub enum PlacementError {
     AllFenced,
     /// More replicas than brokers.
     #[error(
-        "{wanted} replicas need as many brokers, but those that are registered and not cordoned number {brokers}."
+        "{wanted} replicas need as many brokers, but the cluster has only {brokers} registered and not cordoned."
     )]
     TooFewBrokers {
         /// How many replicas were asked for.

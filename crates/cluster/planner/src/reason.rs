@@ -123,7 +123,10 @@ impl fmt::Display for Reason {
         match self {
             Reason::Drained { broker } => write!(f, "broker {broker} is being drained"),
             Reason::GivenUp { broker, in_sync, replicas } => {
-                write!(f, "broker {broker} stays away, which leaves {in_sync} of {replicas} replicas in sync")
+                write!(
+                    f,
+                    "broker {broker} is still down, which leaves {in_sync} of {replicas} replicas in sync"
+                )
             }
             Reason::Offline { broker } => write!(f, "the replica on broker {broker} stays offline"),
             Reason::ReplicationFactor { before, after } => {

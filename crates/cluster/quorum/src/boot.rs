@@ -68,7 +68,8 @@ pub(super) fn load(boot: Boot) -> Result<Booted, LogError> {
         bootstrap = match bootstrap_records(&boot.files, &boot.dir) {
             // Only the first leader of a new cluster needs the bootstrap records.
             Err(error @ LogError::Corrupt { .. }) if found.state.end > Offset::ZERO => {
-                tracing::warn!(%error, "a file that is no longer needed is damaged");
+                tracing::warn!(%error, "the bootstrap metadata file is damaged, and is ignored: only a new cluster \
+                    needs it");
                 Vec::new()
             }
             other => other?,

@@ -34,7 +34,8 @@ pub(super) fn latest_snapshot(
         match reader.finish() {
             Ok(content) => return Ok((Some((id, content)), lost)),
             Err(damage) => {
-                tracing::error!(%damage, "a snapshot of the metadata is damaged: it is renamed");
+                tracing::error!(%damage, "a snapshot of the metadata is damaged: it is renamed to \
+                    *.checkpoint.damaged and not used");
                 store.set_aside(id)?;
                 lost = lost.max(id.offset);
             }
@@ -137,7 +138,7 @@ pub(super) fn truncate_unknown_epoch(
     }
     tracing::error!(
         path = %log.file_of(last.start_offset).display(), offset = %last.start_offset, epoch = %last.epoch, %known,
-        "the metadata log is damaged: it has a record of an epoch that never began"
+        "the metadata log is damaged: it has a record with an epoch above the latest one that this node knows"
     );
     if boot.raft.can_vote {
         store.make(CATCHING_UP_MARKER)?;

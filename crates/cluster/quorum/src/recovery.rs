@@ -192,7 +192,7 @@ impl MetadataCopy {
         let mut epochs = (1..i32::MAX / RECOVERY_EPOCHS).map(|step| LeaderEpoch(step * RECOVERY_EPOCHS));
         let epoch = epochs.find(|epoch| is_recovered_since(latest, *epoch));
         let epoch =
-            epoch.ok_or_else(|| unsupported(format!("epoch {latest} leaves no room for a recovery")))?;
+            epoch.ok_or_else(|| unsupported(format!("epoch {latest} is too high for another recovery")))?;
         let margins = Margins::times(epoch.0 / RECOVERY_EPOCHS - self.end.epoch.0 / RECOVERY_EPOCHS);
         let end = own.iter().map(|id| id.offset).fold(self.end.offset, Offset::max);
         Ok((SnapshotId { offset: end.plus(margins.offsets), epoch }, margins))

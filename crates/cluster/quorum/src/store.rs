@@ -101,7 +101,7 @@ impl Store {
         let noted = vote::noted(&self.bounds);
         let found = match (self.read_quorum_state_file(), noted) {
             (Err(damage @ LogError::Corrupt { .. }), Some(noted)) => {
-                tracing::error!(%damage, "quorum-state is damaged: this node's vote is known from log-bounds");
+                tracing::error!(%damage, "quorum-state is damaged: using the copy of this node's vote in log-bounds");
                 Some(noted)
             }
             (found, _) => found?,
@@ -125,8 +125,9 @@ impl Store {
         }
         let bytes = self.read(&path)?;
         let damaged = |error: &dyn std::fmt::Display| {
-            let advice = "it says whom this node voted for: restore it. The only voter of a quorum may start without the \
-                          file; one of several must not, but come back with an empty metadata directory";
+            let advice = "this file records whom this node voted for: restore it. A quorum's only voter may start \
+                without the file. If there are other voters, start this node with an empty metadata directory \
+                instead";
             corrupt(&path, &format_args!("{error}; {advice}"))
         };
         let text = std::str::from_utf8(&bytes).map_err(|error| damaged(&error))?;

@@ -16,7 +16,8 @@ pub(super) fn note(bounds: &LogBounds, state: &QuorumState) {
     let start = Offset(i64::from(state.epoch.0) << 32 | (id(state.leader) & 0xffff_ffff));
     let end = Offset(id(state.voted.map(|voted| voted.id)));
     if let Err(error) = bounds.keep(SLOT.0, SLOT.1, Bounds { start, end }) {
-        tracing::warn!(%error, "this node's vote is known from quorum-state only");
+        tracing::warn!(%error, "the second copy of this node's vote was not written to log-bounds; only quorum-state \
+            has it");
     }
 }
 

@@ -34,7 +34,7 @@ impl Warnings {
         if self.partitions > NAMED_MAX {
             tracing::warn!(
                 partitions = self.partitions - NAMED_MAX,
-                "records may be lost in more partitions than were named: `chronik cluster why` tells for each"
+                "records may be lost in more partitions than were logged: check each with `chronik cluster why`"
             );
         }
     }

@@ -66,7 +66,10 @@ impl Raft {
     fn begin_add(&mut self, now: Duration, token: Token, request: AddVoterRequest) -> Result<(), Refusal> {
         let AddVoterRequest { voter, endpoints, ack_when_committed, timeout: _ } = request;
         if voter.id.0 < 0 || !voter.directory.is_known() {
-            return refusal(ErrorCode::InvalidRequest, "a voter has an id and a directory id");
+            return refusal(
+                ErrorCode::InvalidRequest,
+                "a new voter needs a valid node id and a directory id",
+            );
         }
         if endpoints.on(&self.options.listener).is_none() {
             let message = format!("the voter has no endpoint for the listener {}", self.options.listener);
@@ -76,12 +79,15 @@ impl Raft {
         if self.voters().get(voter.id).is_some() {
             return refusal(
                 ErrorCode::DuplicateVoter,
-                format!("voter {} is in the set {:?}", voter.id, self.voters()),
+                format!("voter {} is already among the voters {:?}", voter.id, self.voters()),
             );
         }
         let ready = self.address(voter.id, &endpoints).filter(|to| self.peers.is_ready(now, to.id));
         let Some(to) = ready else {
-            return refusal(ErrorCode::RequestTimedOut, format!("voter {voter:?} cannot be asked now"));
+            return refusal(
+                ErrorCode::RequestTimedOut,
+                format!("voter {voter:?} cannot be contacted at the moment; try again"),
+            );
         };
         self.send(now, to, RequestKind::Versions, RaftRequest::ApiVersions);
         let deadline = now + self.options.request_timeout;

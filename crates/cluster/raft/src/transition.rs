@@ -78,9 +78,10 @@ impl Raft {
 
     /// Starts an election in the next epoch, with its own vote on disk first.
     pub(crate) fn become_candidate(&mut self, now: Duration) {
-        debug_assert!(!self.is_leader(), "a leader resigns before it stands again");
+        debug_assert!(!self.is_leader(), "a leader resigns before it becomes a candidate");
         let deadline = now + self.election_timeout();
-        let epoch = self.next_epoch().expect("only who may stand becomes a candidate");
+        let epoch =
+            self.next_epoch().expect("a node becomes a candidate only if its epoch can still be raised");
         let state = QuorumState { epoch, leader: None, voted: Some(self.key()) };
         let ballot = Ballot::new(self.options.node_id, deadline);
         self.change_role(state, RoleState::Candidate(ballot), ResignReason::HigherEpoch);

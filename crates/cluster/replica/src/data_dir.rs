@@ -302,7 +302,8 @@ impl DataDir {
     pub fn failed(&self, error: &LogError) {
         if let LogError::Exhausted { .. } = error {
             if !self.is_exhausted.swap(true, Ordering::AcqRel) {
-                tracing::warn!(dir = %self.path.display(), %error, "some writes are refused at the moment");
+                tracing::warn!(dir = %self.path.display(), %error, "the node is out of file descriptors or memory: \
+                    some writes are refused");
             }
             return;
         }

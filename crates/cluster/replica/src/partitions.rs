@@ -39,7 +39,8 @@ impl Partitions {
     /// Adds a partition, and marks it for the periodic work that it needs.
     pub fn insert(&self, index: PartitionIndex, partition: Arc<Partition>) {
         let mut open = self.open.write();
-        let slot = u32::try_from(open.by_slot.vacant_key()).expect("memory ends long before the slots do");
+        let slot =
+            u32::try_from(open.by_slot.vacant_key()).expect("a broker has fewer than 2^32 open partitions");
         let former = open.slots.insert(&(partition.topic_id, index), slot);
         assert!(former.is_none(), "a partition is open at most once");
         partition.register(&self.shared, slot);

@@ -233,8 +233,9 @@ const WITH_ZOOKEEPER: &str = "this broker runs with ZooKeeper (zookeeper.connect
     does not have: first migrate the cluster to KRaft with Kafka 3.9";
 
 /// The hint for a missing key that would have had a built-in value.
-const WITHOUT_BUILTIN: &str = "A file, controller.quorum.voters or controller.quorum.bootstrap.servers drops the built-in \
-    values: give process.roles, node.id and controller.listener.names too.";
+const WITHOUT_BUILTIN: &str = "The built-in values do not apply once you give a configuration file, \
+    controller.quorum.voters or controller.quorum.bootstrap.servers: set process.roles, node.id and \
+    controller.listener.names too.";
 
 fn read_file(path: &Path, settings: &mut Settings, warnings: &mut Vec<String>) -> Result<()> {
     let bytes = std::fs::read(path).with_context(|| format!("read the configuration {}", path.display()))?;

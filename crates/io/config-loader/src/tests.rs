@@ -134,7 +134,8 @@ fn what_contradicts_itself_is_refused() {
     assert!(error.contains("process.roles is not set"), "{error}");
     let error = without_file(&[], &["controller.quorum.voters=1@localhost:9093"]).unwrap_err();
     let error = format!("{error:#}");
-    assert!(error.contains("drops the built-in values: give process.roles, node.id"), "{error}");
+    assert!(error.contains("The built-in values do not apply"), "{error}");
+    assert!(error.contains("servers: set process.roles, node.id"), "{error}");
     let error = format!("{:#}", without_file(&[], &["log.retention.hours=0"]).unwrap_err());
     assert!(error.contains("log.retention.hours=0 would keep nothing"), "{error}");
     let error = without_file(&[], &["log.dirs"]).unwrap_err().to_string();

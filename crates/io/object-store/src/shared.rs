@@ -140,7 +140,11 @@ impl Shared {
             objects.extend(listed.filter(|object| object.key.starts_with(prefix)));
             match page.page_token.filter(|next| !next.is_empty()) {
                 None => return Ok(objects),
-                next if next == token => return Err(Failure::other("the store repeats a page".to_owned())),
+                next if next == token => {
+                    return Err(Failure::other(
+                        "the store returned the same page of a listing twice".to_owned(),
+                    ));
+                }
                 next => token = next,
             }
         }

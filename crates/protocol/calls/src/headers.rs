@@ -103,9 +103,9 @@ pub fn read<'a>(
                 parse(AFTER, after, "a number with a unit, such as 500ms, 30s, 1h30m or 7d", delay_ms)?;
             Ok(Request::Deliver { due: Millis(appended.0.saturating_add(delay_ms)), id })
         }
-        [None, None, Some(_), None, None, _] if may_mean_a_time => {
-            Err(format!("it would cancel its id, but has a header that looks like {AT} or {AFTER}"))
-        }
+        [None, None, Some(_), None, None, _] if may_mean_a_time => Err(format!(
+            "it would cancel the pending record with its id, but has a header that looks like {AT} or {AFTER}"
+        )),
         [None, None, Some(id), None, None, _] => Ok(Request::CancelId(id)),
         [None, None, None, Some(at), None, _] => {
             parse(CANCEL, at, "OFFSET@DUE", position).map(Request::Cancel)

@@ -97,7 +97,7 @@ impl Coordinators {
         user: &Party,
         request: GroupRequest,
     ) -> impl Future<Output = Result<GroupReply, ErrorCode>> + Send + use<> {
-        let group = request.group_id().expect("a request of one group").clone();
+        let group = request.group_id().expect("the request names exactly one group").clone();
         let shard = self.shard_of(&group);
         self.ask_groups(writes, user, shard, request)
     }

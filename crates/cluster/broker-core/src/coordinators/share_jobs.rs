@@ -67,7 +67,8 @@ async fn look_up_ends(coordinators: &Arc<Coordinators>, job: &mut ShareJob) {
             if let Some((topic, one)) = open.find_map(|one| Some((image.state.topic(one.topic)?, one))) {
                 tracing::warn!(
                     group = %job.group, topic = %topic.name, partition = %one.index,
-                    "the leader did not tell the end offset; the share group starts at the end as of its first fetch"
+                    "the leader did not return the log end offset; the share group will start where the log ends at \
+                     its first fetch"
                 );
             }
             return;

@@ -94,7 +94,7 @@ impl Service for Coordinators {
         self.replicas.metrics.set_group_counts(self.count_groups());
         self.replicas.metrics.streams_rebalances.inc_by(self.take_streams_rebalances());
         let mut page = Page::default();
-        let help = "Partitions of the coordinators' topics that have just refused a change for its size";
+        let help = "Partitions of the coordinators' topics that recently refused a write as too large";
         let count = self.engine.too_small(self.cluster.env.now()).len();
         Family::new(&mut page, "chronik_coordinator_partitions_too_small", help).sample(&[], count);
         page

@@ -203,7 +203,8 @@ impl CoordinatorTopics {
                     tracing::warn!(
                         topic = name, code = %code.unwrap_or(ErrorCode::UnknownServerError),
                         reason = reason.unwrap_or_default(),
-                        "an internal topic cannot be created; with fewer brokers than that, set {}",
+                        "an internal topic cannot be created; if the cluster has too few brokers for its replicas, \
+                         lower {}",
                         topic.replication_factor_key()
                     );
                 }

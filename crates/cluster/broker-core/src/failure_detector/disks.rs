@@ -117,7 +117,8 @@ impl Disk {
 
 fn log_change(dir: &DataDir, fault: Option<DiskFault>, latency: Duration, assessment: Option<&Assessment>) {
     let Some(fault) = fault else {
-        return tracing::info!(dir = %dir.path.display(), "log directory is quick again: its replicas catch up and rejoin");
+        return tracing::info!(dir = %dir.path.display(), "log directory is no longer degraded: its replicas catch up \
+            and rejoin the ISR");
     };
     let what = if fault == DiskFault::Hanging { "hang" } else { "are slow" };
     let others = assessment.and_then(|assessment| assessment.peer_sync_latency);

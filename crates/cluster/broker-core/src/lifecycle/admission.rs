@@ -114,7 +114,7 @@ async fn initial_voters(env: &dyn Env, peers: &Peers, config: &NodeConfig) -> Op
             }
         }
         if silent.is_empty() {
-            tracing::info!("no other controller was ever in a cluster, so this one begins it");
+            tracing::info!("no other controller was ever in a cluster, so this one forms a new cluster");
             return Some(InitialVoters::Standalone);
         }
         if env.elapsed() >= warned_at + WARN_INTERVAL {

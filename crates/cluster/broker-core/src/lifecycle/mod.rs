@@ -550,7 +550,9 @@ impl Lifecycle {
                 if heard.is_none()
                     && (self.cluster.has_session_expired() || self.cluster.quorum.is_majority_unreachable())
                 {
-                    tracing::info!("no controller answers: nothing can be handed over");
+                    tracing::info!(
+                        "no controller answers: stopping without finishing the controlled shutdown"
+                    );
                     break;
                 }
                 self.cluster.env.sleep(BACKOFF).await;

@@ -86,7 +86,7 @@ pub(crate) fn start(replicas: &Arc<Replicas>) {
                     }
                 }
                 Err(error) => {
-                    tracing::debug!(%error, "the change feed is waiting");
+                    tracing::debug!(%error, "writing the change feed failed and will be retried");
                     replicas.cluster.wait_for(&changed, RETRY).await;
                 }
             }

@@ -35,8 +35,8 @@ pub(crate) fn log_repair(partition: &TopicPartition, repairs: &Repairs) {
     if *is_lost {
         tracing::error!(
             %partition, path = %path.display(), position, from = %offset, %until, reason = what,
-            "records are lost: the log was damaged there, and no replica that was in sync has shown them. What was found in their place is kept \
-             next to the log (.damaged)"
+            "records are lost: the log is damaged at these offsets, and no in-sync replica has supplied them. The \
+             damaged bytes are kept next to the log (.damaged)"
         );
     } else {
         tracing::error!(

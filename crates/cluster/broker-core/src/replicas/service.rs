@@ -108,7 +108,9 @@ impl Replicas {
         let mut pending = Pending::default();
         pending.add(refused.into_iter().filter(is_intended));
         if !is_complete {
-            pending.unknown.push("it has refused more deletions than it remembers".to_owned());
+            pending
+                .unknown
+                .push("its list of refused deletions has overflowed, so some are not shown".to_owned());
         }
         pending
     }

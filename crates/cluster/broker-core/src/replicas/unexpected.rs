@@ -143,7 +143,8 @@ impl Reconcile {
         if let Err(error) = dir.log_dir.take_back_stray(&stray.path, &name) {
             return dir.data.failed(&error);
         }
-        tracing::info!(partition = %name, "the recovered metadata knows a stray log: it is used again");
+        tracing::info!(partition = %name, "the recovered metadata has the partition of a stray log: the log is used \
+            again");
         dir.needs_recovery();
         let found = FoundLog { topic_id: Some(stray.topic_id), ..FoundLog::nothing(stray.dir) };
         self.unclaimed.insert(&name, Box::new(found));

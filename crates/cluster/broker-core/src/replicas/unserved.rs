@@ -69,7 +69,7 @@ impl Unserved {
                 "the log's folder cannot be used; remove what has its name or correct its permissions, then restart the node"
             }
             Unserved::Damaged(_) => {
-                "the log is damaged and waits for another replica; start the brokers that are down"
+                "the log is damaged and must be copied from another replica; start the brokers that are down"
             }
             Unserved::Unreadable(_) => {
                 "a batch is damaged and has no other replica; restore the segment, or delete the records up to its end"

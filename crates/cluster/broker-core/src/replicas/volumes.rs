@@ -98,7 +98,8 @@ impl Volume {
         let limit = self.usage.limit?;
         let dirs: Vec<_> = self.dirs.iter().map(|(dir, content)| format!("{content} of {dir}")).collect();
         let text = format!(
-            "device {device} ({}): this volume is the limit, in {}, at {:.1} MB/s and at least {} operations a second",
+            "device {device} ({}): this volume has reached its limit in {}, at {:.1} MB/s and at least {} operations \
+             a second",
             dirs.join(", "),
             unit(limit),
             self.usage.rate.bytes as f64 / 1e6,
@@ -139,8 +140,8 @@ mod tests {
         assert!(saturated(None).is_empty());
         assert_eq!(
             &*saturated(Some(Limit::Bytes))[0].text,
-            "device 8:16 (logs of /a, journal of /b): this volume is the limit, in bytes, at 124.5 MB/s and at \
-             least 600 operations a second"
+            "device 8:16 (logs of /a, journal of /b): this volume has reached its limit in bytes, at 124.5 MB/s \
+             and at least 600 operations a second"
         );
         let found = saturated(Some(Limit::Operations));
         assert!(found[0].text.contains("in operations") && found[0].remedy.contains("IOPS"));

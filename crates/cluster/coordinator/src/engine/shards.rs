@@ -272,7 +272,8 @@ async fn lead<C: Coordinator, B: Host<C>>(broker: &Arc<B>, index: PartitionIndex
                 }
             }
             Err(load::LoadError::Partition(code)) => {
-                tracing::debug!(partition = %shard.partition().name, %code, "not loaded: leadership is lost");
+                tracing::debug!(partition = %shard.partition().name, %code, "the coordinator stopped loading the \
+                    partition: this broker no longer leads it");
                 shard.resign(ErrorCode::NotCoordinator);
             }
             Err(error) => {

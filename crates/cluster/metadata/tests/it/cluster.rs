@@ -158,7 +158,7 @@ fn topics_are_refused_in_kafkas_words() {
         p0: INVALID_PARTITIONS A topic needs at least one partition. Send -1 for num.partitions.
         p-2: INVALID_PARTITIONS A topic needs at least one partition. Send -1 for num.partitions.
         r0: INVALID_REPLICATION_FACTOR A topic needs at least one replica. Send -1 for default.replication.factor.
-        r3: INVALID_REPLICATION_FACTOR Replication factor 3 is not possible: 3 replicas need as many brokers, but those that are registered and not cordoned number 2.
+        r3: INVALID_REPLICATION_FACTOR Replication factor 3 is not possible: 3 replicas need as many brokers, but the cluster has only 2 registered and not cordoned.
         gap: INVALID_REPLICA_ASSIGNMENT Number the partitions from 0 on, without gaps.
         twice: INVALID_REPLICA_ASSIGNMENT The replicas of partition 0 are listed twice.
         empty: INVALID_REPLICA_ASSIGNMENT A partition needs at least one replica.
@@ -335,7 +335,7 @@ fn configurations_are_refused_in_kafkas_words() {
     alter(Topic, "t", "follower.replication.throttled.replicas", AlterOp::Set, Some(&"1:1,".repeat(9000)));
     expect![[r#"
         UNKNOWN_TOPIC_OR_PARTITION: There is no topic nonesuch.
-        INVALID_REQUEST: The name is empty, which means a default only for brokers.
+        INVALID_REQUEST: The resource name is empty. Only a broker resource may have no name, for the cluster-wide default.
         INVALID_TOPIC_EXCEPTION: 'a/b' cannot be the name of a topic: use only a-z, A-Z, 0-9, '.', '_' and '-'
         INVALID_CONFIG: Unknown topic config name: nosuch
         INVALID_CONFIG: retention.ms=x is invalid: it is no LONG number
@@ -346,8 +346,8 @@ fn configurations_are_refused_in_kafkas_words() {
         INVALID_REQUEST: only a restart changes node.id: edit the node's file
         INVALID_CONFIG: Eligible leader replicas are on, so set min.insync.replicas for all brokers or a topic.
         INVALID_CONFIG: Eligible leader replicas are on, so the cluster's min.insync.replicas must keep a value.
-        INVALID_REQUEST: The name is empty, which means a default only for brokers.
-        INVALID_REQUEST: The name is empty, which means a default only for brokers.
+        INVALID_REQUEST: The resource name is empty. Only a broker resource may have no name, for the cluster-wide default.
+        INVALID_REQUEST: The resource name is empty. Only a broker resource may have no name, for the cluster-wide default.
         INVALID_CONFIG: The value of follower.replication.throttled.replicas has 36000 bytes. The limit is 32767.
     "#]].assert_eq(&refused);
     let operations = vec![

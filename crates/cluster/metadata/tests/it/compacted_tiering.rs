@@ -39,7 +39,7 @@ fn kafka_nodes_and_compacted_tiered_topics_exclude_each_other() {
 
     assert!(alter(&mut cluster, "__consumer_offsets", &BOTH).unwrap_err().contains("internal"));
     alter(&mut cluster, "users", &BOTH[..1]).unwrap();
-    assert!(alter(&mut cluster, "users", &BOTH).unwrap_err().contains("from the beginning"));
+    assert!(alter(&mut cluster, "users", &BOTH).unwrap_err().contains("compacted without it"));
     alter(&mut cluster, "orders", &BOTH).unwrap();
     assert!(
         alter(&mut cluster, "orders", &[("retention.ms", "-1")]).unwrap_err().contains("without a limit")

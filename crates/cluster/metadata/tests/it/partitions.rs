@@ -458,7 +458,7 @@ fn moves_are_refused_in_kafkas_words() {
         -> [("t", [(0, Err(CommandError { code: INVALID_REPLICA_ASSIGNMENT, message: Some("A partition needs at least one replica.") }))])]
         -> [("t", [(0, Err(CommandError { code: INVALID_REPLICA_ASSIGNMENT, message: Some("Broker 9 has not registered, so it takes no replicas.") }))])]
         -> [("t", [(0, Err(CommandError { code: INVALID_REPLICA_ASSIGNMENT, message: Some("Broker 1 is listed twice for one partition.") }))])]
-        -> [("t", [(0, Err(CommandError { code: INVALID_REPLICATION_FACTOR, message: Some("The partition has 2 replicas, and the request forbids going to 1.") }))]), ("nonesuch", [(0, Err(CommandError { code: UNKNOWN_TOPIC_OR_PARTITION, message: Some("There is no topic nonesuch.") }))])]
+        -> [("t", [(0, Err(CommandError { code: INVALID_REPLICATION_FACTOR, message: Some("The partition has 2 replicas. The request lists 1, but does not allow a new replication factor.") }))]), ("nonesuch", [(0, Err(CommandError { code: UNKNOWN_TOPIC_OR_PARTITION, message: Some("There is no topic nonesuch.") }))])]
         -> [("t", [(0, Err(CommandError { code: INVALID_REQUEST, message: Some("The request names it twice. Send one entry for it.") })), (0, Err(CommandError { code: INVALID_REQUEST, message: Some("The request names it twice. Send one entry for it.") }))])]
     "#]],
     );

@@ -39,8 +39,8 @@ use price::Price;
 const PAUSE_INTERVALS: u32 = 3;
 /// After this many load windows, the rest of a plan is dropped and a new plan is made.
 const PLAN_WINDOWS_MAX: u32 = 12;
-const DEFERRAL: &str =
-    "the load has changed before, and has not yet lasted long enough to copy replicas for it again";
+const DEFERRAL: &str = "the load keeps changing, and the current load has not lasted long enough to \
+    justify moving replicas again";
 
 /// The kinds of move that the cluster's current condition allows.
 #[derive(Default, PartialEq)]
@@ -186,7 +186,8 @@ impl Balancer {
                 tracing::info!(%because, "automatic balancing waits");
             }
             for broker in situation.given_up.difference(&self.situation.given_up) {
-                tracing::warn!(%broker, "a broker stays down, so its replicas are made again on other brokers");
+                tracing::warn!(%broker, "a broker has been down for too long, so its replicas are rebuilt on other \
+                    brokers");
                 self.next_plan_at = now;
             }
             self.situation = situation;

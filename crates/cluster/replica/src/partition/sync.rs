@@ -249,7 +249,7 @@ impl PartitionState {
         if self.sync != SyncStatus::Idle {
             return None;
         }
-        assert!(self.rare.sync_hold.is_none(), "a hold waits only while a sync is running");
+        assert!(self.rare.sync_hold.is_none(), "a request to hold syncs waits only while a sync is running");
         let Some(log) = self.log.as_ref().filter(|log| log.needs_sync() && !log.is_poisoned()) else {
             self.dirty_bytes = 0;
             self.fail_durability_waits();

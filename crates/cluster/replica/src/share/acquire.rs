@@ -130,7 +130,7 @@ impl SharePartition {
             self.runs.update(gap, |_, run| {
                 assert!(
                     run.is_acquirable() || chronik_types::planted!(DeliverTwice),
-                    "a held record ends only by its member's word, or with its lock"
+                    "a record in flight is never archived as a gap in the log"
                 );
                 run.decide(RecordState::Archived);
             });

@@ -152,8 +152,12 @@ impl SharePartition {
         let Some(order) = &mut self.order else { return };
         while let Some((&head, &hash)) = order.heads.range(offsets.clone()).next() {
             order.heads.remove(&head);
-            let line = &mut order.keys.get_mut(&hash).expect("a head has a key").offsets;
-            assert_eq!(line.pop_front(), Some(head), "a head is the first of its key");
+            let line = &mut order
+                .keys
+                .get_mut(&hash)
+                .expect("a key's first unfinished record has an entry in `keys`")
+                .offsets;
+            assert_eq!(line.pop_front(), Some(head), "a record in `heads` is first in its key's queue");
             // Blocked records may have been cancelled, or removed from the log.
             while line.front().is_some_and(|next| self.runs.at(*next).is_none_or(Run::is_durably_finished)) {
                 line.pop_front();

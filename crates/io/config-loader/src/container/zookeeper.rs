@@ -226,7 +226,11 @@ impl ZooKeeper<'_> {
                     .map(str::to_owned)
                     .collect());
             }
-            ensure!(Instant::now() < self.deadline, "{} does not say what it holds", self.servers);
+            ensure!(
+                Instant::now() < self.deadline,
+                "{} did not answer a ZooKeeper command in time",
+                self.servers
+            );
             std::thread::sleep(PAUSE);
         }
     }

@@ -43,7 +43,7 @@ pub fn krb5_conf() -> Result<Krb5Conf> {
 }
 
 fn include(path: &Path, depth: usize, text: &mut String) -> Result<()> {
-    ensure!(depth <= DEPTH_MAX, "{} is included in a circle", path.display());
+    ensure!(depth <= DEPTH_MAX, "{} is included too deeply: look for a cycle of includes", path.display());
     let bytes = read(path).with_context(|| path.display().to_string())?;
     let own = String::from_utf8_lossy(&bytes);
     let mut section = "";

@@ -65,7 +65,8 @@ impl Iam {
         };
         if let Some(option) = UNSUPPORTED.iter().find(|option| entry.option(option).is_some()) {
             bail!(
-                "{option} is not supported: let the node's own role in, or set awsAccessKeyId and awsSecretAccessKey"
+                "{option} is not supported: grant access to the node's own IAM role, or set awsAccessKeyId and \
+                 awsSecretAccessKey"
             );
         }
         let keys = match (entry.option("awsAccessKeyId"), entry.option("awsSecretAccessKey")) {

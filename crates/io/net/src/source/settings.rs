@@ -66,7 +66,7 @@ fn check(key: &str, value: &str) -> Result<()> {
     // Only secret keys may refer to files, because errors show the values of the other keys.
     ensure!(
         is_secret || Reference::first_in(value).is_none(),
-        "{key} is no secret, so it takes no reference"
+        "{key} cannot refer to a file: only secret settings can"
     );
     if OF_CLIENTS.contains(&key) {
         return Ok(());

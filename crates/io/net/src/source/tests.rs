@@ -130,7 +130,7 @@ fn mistakes_are_named_without_the_secrets() {
         ("sasl.jaas.config=m required useTicketCache=TRUE;", "useTicketCache=true needs ticketCache"),
         ("ssl.key.password=${env:HOME}", "the only reference"),
         ("ssl.key.password=${file:password:key}", "the only reference"),
-        ("ssl.cipher.suites=${file:password}", "ssl.cipher.suites is no secret"),
+        ("ssl.cipher.suites=${file:password}", "ssl.cipher.suites cannot refer to a file"),
         ("sasl.jaas.config=${file:password}", "must be of the form"),
         ("sasl.password=first", "sasl.password is not a setting"),
         ("sasl.login.class=a.B", "sasl.login.class asks for a Java plugin class"),

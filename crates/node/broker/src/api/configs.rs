@@ -220,7 +220,7 @@ fn alterable(kind: i8, name: &str) -> Result<ConfigResource, CommandError> {
     if kind == ResourceKind::Topic.code() && name.is_empty() {
         return Err(CommandError::new(
             ErrorCode::InvalidRequest,
-            "The name is empty, which means a default only for brokers.",
+            "The resource name is empty. Only a broker resource may have no name, for the cluster-wide default.",
         ));
     }
     let resource = resource(kind, name)?;

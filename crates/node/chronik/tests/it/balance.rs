@@ -223,7 +223,7 @@ fn one_partition_moves_and_a_stopped_broker_is_unregistered() {
     };
     one.run(&["topic", "create", "orders", "-r", "1"], "");
     one.run(&["produce", "orders"], "a\n");
-    assert!(said("cluster can-stop 1 --wait 10m").contains("it needs three voters"));
+    assert!(said("cluster can-stop 1 --wait 10m").contains("it needs at least three voters"));
     assert!(said("cluster can-stop 9").contains("there is no node 9"));
     assert!(said("cluster move orders-1 --to 1").contains("there is no partition orders-1"));
     assert!(said("cluster move orders-0 --to 1,1").contains("twice"));

@@ -237,7 +237,7 @@ fn every_command_reports_a_lost_quorum() {
     assert!(text(&refused.stderr).contains("waits for a controller"), "{}", text(&refused.stderr));
     // The node stops without waiting, since there is no node to hand over to.
     assert_eq!(controller.signal(Signal::TERM), Some(0));
-    controller.wait_for_log("no controller answers: nothing can be handed over");
+    controller.wait_for_log("no controller answers: stopping without finishing the controlled shutdown");
 }
 
 #[test]

@@ -62,7 +62,7 @@ impl RequestSize {
             ("strings", REQUEST_STRINGS_MAX)
         } else if repeated > REQUEST_REPEATED_BYTES_MAX {
             let max = REQUEST_REPEATED_BYTES_MAX / (self.longest_string - SHORT_STRING_BYTES);
-            ("array elements next to such a long string", max)
+            ("array elements, the limit for the length of its longest string", max)
         } else {
             return Ok(());
         };

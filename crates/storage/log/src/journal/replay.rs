@@ -77,7 +77,7 @@ impl Method {
     /// can continue in the same folder.
     fn of(last_run: LastRun, is_complete: bool, can_continue: bool) -> Method {
         match (last_run, is_complete, can_continue) {
-            (LastRun::NoJournal, _, _) => unreachable!("only a journal that is or should be there is read"),
+            (LastRun::NoJournal, _, _) => unreachable!("a journal is replayed only if the last run had one"),
             (_, false, _) => Method::Salvage,
             (LastRun::RefusedByKafka, true, _) => Method::Rewrite,
             (LastRun::Crashed, true, false) => Method::Rewrite,
@@ -102,7 +102,7 @@ impl Outcome {
     fn of(method: Method, is_written: bool, has_resumable: bool) -> Outcome {
         match (method, is_written, has_resumable) {
             (Method::Rewrite | Method::Salvage, _, true) => {
-                unreachable!("only a resumption holds entries back")
+                unreachable!("entries are held back only when the journal is resumed")
             }
             (_, false, _) => Outcome::Deferred,
             (_, true, false) => Outcome::Removed,
@@ -156,7 +156,7 @@ pub(crate) fn replay(
     let expect_no_files = || (0..FILES.len()).try_for_each(|index| bounds.expect_journal_file(index, false));
     match Outcome::of(method, is_written, !resumable.is_empty()) {
         Outcome::Resumed => {
-            let journal = resumption.expect("only a resumption holds entries back").journal;
+            let journal = resumption.expect("entries are held back only when the journal is resumed").journal;
             replayed.resumed = resumable.len();
             journal.resume_with(resumable, order)?;
         }

@@ -176,7 +176,8 @@ impl Log {
             if size == len {
                 break;
             }
-            let reason = reason.unwrap_or_else(|| "bytes beyond the largest segment".to_owned());
+            let reason =
+                reason.unwrap_or_else(|| "the file exceeds the maximum size of a segment".to_owned());
             if self.end < open.known_durable && self.repair_damage(at, open, &reason, recovery)? {
                 continue;
             }
@@ -415,7 +416,10 @@ fn headers_up_to(
 /// Checks that a batch's offset and epoch can follow the log so far.
 fn check(header: Header<'_>, base: Offset, end: Offset, epoch: Option<LeaderEpoch>) -> Result<(), String> {
     if let Some(latest) = epoch.filter(|latest| (LeaderEpoch(0)..*latest).contains(&header.leader_epoch())) {
-        return Err(format!("a batch of epoch {} behind one of epoch {latest}", header.leader_epoch()));
+        return Err(format!(
+            "a batch of epoch {} follows one of the later epoch {latest}",
+            header.leader_epoch()
+        ));
     }
     if header.base_offset() < end || header.base_offset() < base || header.last_offset_delta() < 0 {
         return Err(format!("a batch at offset {} where the log ends at {end}", header.base_offset()));
@@ -439,7 +443,7 @@ fn check_jump(header: Header<'_>, is_gap: bool, behind: Option<(Offset, LeaderEp
         Some((next, _)) if is_gap && next < header.next_offset() => {
             Err(format!("a batch at offset {offset} before one at offset {next}"))
         }
-        None if is_gap => Err(format!("a batch at offset {offset} behind a gap")),
+        None if is_gap => Err(format!("the last batch, at offset {offset}, follows a gap in the offsets")),
         Some((_, next)) if next.0 >= 0 && next < epoch => {
             Err(format!("a batch of epoch {epoch} before one of epoch {next}"))
         }

@@ -135,7 +135,7 @@ impl Log {
     }
 
     pub(super) fn roll_at(&mut self, base: Offset, now: Millis) -> Result<(), LogError> {
-        assert!(base >= self.end, "a new segment begins behind all records");
+        assert!(base >= self.end, "a new segment begins at or after the log end offset");
         self.flush_buffer()?;
         assert!(!self.is_buffered(), "only the active segment has a write buffer");
         self.write_indexes(true)?;

@@ -154,7 +154,10 @@ impl Log {
         let mut job = RemovalJob::new(self.files.disk(), &self.dir);
         let start = self.start;
         self.mark_first_deleted(&mut job)?;
-        assert_eq!(self.start, start, "the start of a tiered log does not follow its files");
+        assert_eq!(
+            self.start, start,
+            "deleting a local segment never moves the start offset of a tiered log"
+        );
         Ok(Some(job))
     }
 

@@ -32,7 +32,10 @@ pub enum ProducerError {
         last: i32,
     },
     /// A gap in the sequence numbers that a retry can close.
-    #[error("producer {producer_id} must first send its batch before sequence number {given} again")]
+    #[error(
+        "producer {producer_id} sent sequence number {given}, but an earlier batch is missing: it must resend \
+        that batch first"
+    )]
     PredecessorMissing {
         /// The producer.
         producer_id: ProducerId,

@@ -30,7 +30,7 @@ impl Cache {
         self.order.push_back(stem.clone());
         self.entries.insert(stem, manifest);
         while self.bytes > BYTES_MAX {
-            let oldest = self.order.front().expect("entries account for the bytes").clone();
+            let oldest = self.order.front().expect("a cache above its size limit is not empty").clone();
             self.remove(&oldest);
         }
     }
@@ -38,7 +38,11 @@ impl Cache {
     pub(super) fn remove(&mut self, stem: &str) {
         if let Some(manifest) = self.entries.remove(stem) {
             self.bytes -= manifest.memory_bytes;
-            let at = self.order.iter().position(|other| **other == *stem).expect("every entry has a place");
+            let at = self
+                .order
+                .iter()
+                .position(|other| **other == *stem)
+                .expect("every entry is in the eviction order");
             self.order.remove(at);
         }
     }

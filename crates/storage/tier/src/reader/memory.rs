@@ -157,7 +157,8 @@ impl Reader {
 
     fn drop_sent(&mut self, bytes_max: u64) {
         while self.usage.sent > bytes_max {
-            self.usage.sent -= self.pieces.pop_front().expect("sent bytes are those of pieces").memory();
+            self.usage.sent -=
+                self.pieces.pop_front().expect("a piece remains while `usage.sent` is above zero").memory();
             self.sent -= 1;
         }
     }

@@ -41,7 +41,7 @@ pub struct Present<'a> {
 pub enum Obstacle {
     #[error("the bucket ends at offset {bucket}, but the partition has already reached {present}")]
     Behind { bucket: Offset, present: Offset },
-    #[error("it has batches of its own, so it takes no further segments")]
+    #[error("records have been written to it here, so no further segments can be restored into it")]
     Closed,
 }
 

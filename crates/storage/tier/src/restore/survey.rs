@@ -142,7 +142,7 @@ pub async fn choose_in(bucket: &Bucket, segments: &[RemoteSegment]) -> Result<Ve
     if !chosen.has_conflicts {
         return Ok(chosen.segments);
     }
-    let newest = newest(segments).expect("a conflict takes two segments");
+    let newest = newest(segments).expect("a list of conflicting segments is not empty");
     let history = bucket.open(newest).await?.indexes().await?.epochs();
     let damaged = || Error::damaged(&bucket.keys(newest)[0], "its leader epochs cannot be read");
     Ok(choose(segments, &history.ok_or_else(damaged)?).segments)

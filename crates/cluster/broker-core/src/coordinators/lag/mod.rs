@@ -181,7 +181,7 @@ impl Listing {
         });
         write(
             "chronik_group_records_without_commit",
-            "Offsets of a partition without a committed one",
+            "Records in a partition for which the group has no committed offset",
             |row| match row.position {
                 Position::NoCommit => row.records(),
                 _ => None,

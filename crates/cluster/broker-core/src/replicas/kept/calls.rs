@@ -87,7 +87,8 @@ async fn recover(replicas: Arc<Replicas>, id: TopicId) -> Result<Vec<KeptReplica
                 end: end.bounds.end,
             })),
             Err(error) => {
-                tracing::warn!(topic_id = %id, %partition, %error, "a kept log cannot be recovered");
+                tracing::warn!(topic_id = %id, %partition, %error, "the kept log of a deleted topic cannot be \
+                    recovered");
             }
         }
     }

@@ -38,8 +38,8 @@ impl Fetcher {
         let CopyFolder { path, ended } = partition.begin_second_copy(one.epoch, fetched, unique)?;
         tracing::info!(
             partition = %partition.name, leader = %self.leader(),
-            "the leader has compacted records that this replica missed, perhaps tombstones: the log is copied again, \
-             and kept until the copy is whole"
+            "the leader has compacted records that this replica missed, perhaps tombstones: the log is copied again \
+             from the leader, and the old log is kept until the copy is complete"
         );
         self.replicas.cluster.tasks.spawn(async move {
             let filled = replicas.dirs[at].data.filled.next();
@@ -83,7 +83,8 @@ impl Fetcher {
             let is_replaced =
                 partition.replace_log(epoch).inspect_err(|error| partition.dir().failed(error))?;
             if is_replaced {
-                tracing::info!(partition = %partition.name, "the copy is whole, and has replaced the log");
+                tracing::info!(partition = %partition.name, "the new copy from the leader is complete, and has \
+                    replaced the old log");
                 persist_starts(std::slice::from_ref(&partition));
                 replicas.checkpoints.write();
             }

@@ -249,7 +249,7 @@ impl Job {
     fn nothing(&self, local_start: Offset) -> Result<Option<RemotePart>, String> {
         if self.skip.is_needed {
             return Err(format!(
-                "no remote segment leads up to offset {local_start}, where the leader's disk begins"
+                "no remote segment reaches offset {local_start}, the leader's local log start offset"
             ));
         }
         Ok(None)

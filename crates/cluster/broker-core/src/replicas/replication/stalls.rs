@@ -23,7 +23,7 @@ pub(super) enum Pause {
     Error(ErrorCode),
     #[error("its log is not synced yet, or its directory is full or has failed")]
     NotReady,
-    #[error("its log is being truncated, or continued behind the remote segments")]
+    #[error("its log is being truncated, or restarted after the end of the remote segments")]
     Rewriting,
     #[error(
         "it must copy its log again, and keep the old one while too few replicas are in sync: free disk space for both"

@@ -162,8 +162,8 @@ impl<T> GroupShard<T> {
         let group = draft.group();
         let member = group.member(id).expect("the heartbeat has written the member's metadata");
         if member.state == MemberState::Unknown && !input.owned.is_some_and(SortedMap::is_empty) {
-            let message =
-                "A newer broker has stored this member's state. Give up everything, and join again.";
+            let message = "A newer broker version stored this member's state. Release its whole assignment, \
+                           and join again.";
             return Err(GroupError::with_message(ErrorCode::FencedMemberEpoch, message));
         }
         let has_owner = |key: &P::Key, partition| {

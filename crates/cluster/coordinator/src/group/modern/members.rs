@@ -96,8 +96,10 @@ fn check_epoch<P: Policy>(member: &Member<P>, sender: &Sender<'_, P::Key>) -> Re
     if epoch == member.epoch || (epoch < member.epoch && is_behind) {
         return Ok(());
     }
-    let message =
-        format!("The member is at epoch {}, not {epoch}. Give up everything, and join again.", member.epoch);
+    let message = format!(
+        "The member is at epoch {}, not {epoch}. Release its whole assignment, and join again.",
+        member.epoch
+    );
     Err(GroupError::with_message(ErrorCode::FencedMemberEpoch, message))
 }
 

@@ -65,8 +65,8 @@ impl<T> GroupShard<T> {
         );
         if bytes > BYTES_MAX || !self.fits(std::slice::from_ref(&change)) {
             let message = format!(
-                "The topology description has {bytes} bytes. It may have {BYTES_MAX}, and must fit into a batch of \
-                 __consumer_offsets with the topology."
+                "The topology description has {bytes} bytes. It may have at most {BYTES_MAX}, and must fit into a \
+                 batch of __consumer_offsets with the topology."
             );
             return Err(GroupError::with_message(ErrorCode::StreamsTopologyDescriptionUpdateFailed, message));
         }

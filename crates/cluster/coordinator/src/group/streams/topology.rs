@@ -94,7 +94,7 @@ pub(super) fn check(value: &TopologyValue) -> Result<(), String> {
         || value.subtopologies.iter().any(|of| of.id.len() > ID_BYTES_MAX)
     {
         return Err(format!(
-            "A topology may have {SUBTOPOLOGIES_MAX} subtopologies, with ids of {ID_BYTES_MAX} bytes."
+            "A topology may have at most {SUBTOPOLOGIES_MAX} subtopologies, with ids of at most {ID_BYTES_MAX} bytes."
         ));
     }
     check_distinct("Subtopology", value.subtopologies.iter().map(|of| &of.id))?;

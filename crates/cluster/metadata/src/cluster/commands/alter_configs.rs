@@ -254,9 +254,11 @@ pub(super) fn check_resource(
             request(format!("The controller stores no settings for {:?}.", resource.kind))
         }
         ResourceKind::Broker if name.is_empty() => Ok(Resource::AllBrokers),
-        _ if name.is_empty() => {
-            request("The name is empty, which means a default only for brokers.".to_owned())
-        }
+        _ if name.is_empty() => request(
+            "The resource name is empty. Only a broker resource may have no name, for the \
+             cluster-wide default."
+                .to_owned(),
+        ),
         ResourceKind::Topic => {
             check_topic_name(name).map_err(|why| CommandError::new(ErrorCode::InvalidTopicException, why))?;
             let unknown = || {

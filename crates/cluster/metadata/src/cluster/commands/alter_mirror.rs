@@ -100,7 +100,7 @@ pub(super) fn decide(context: &Context<'_>, command: AlterMirror) -> Decision<Ch
         Action::Set { coordinator: Some(id), .. }
             if mirror::coordinator(context.state).is_none_or(|own| own.0 != id) =>
         {
-            whole(format!("Broker {id} no longer drives the mirrors."))
+            whole(format!("Broker {id} is no longer the mirror coordinator."))
         }
         Action::Set { topics, state, coordinator } => {
             let topics = topics.iter().map(|name| (&**name, name));
@@ -169,7 +169,7 @@ fn state_record(topic: &str, mirrored: &MirroredTopic) -> Change {
 fn epoch_above(source: &SourceTopic) -> Result<LeaderEpoch, CommandError> {
     if source.leader_epoch > i32::MAX - 16 * EPOCH_GAP {
         return refused(format!(
-            "The source's leader epoch {} leaves no room above it.",
+            "The source's leader epoch {} is too high: the copy needs a range of epochs above it.",
             source.leader_epoch
         ));
     }
@@ -355,7 +355,7 @@ impl<'a> Planner<'a> {
             return if is_own {
                 Ok(Vec::new())
             } else {
-                refused(format!("The mirror {} fills it.", before.mirror))
+                refused(format!("The mirror {} already copies this topic.", before.mirror))
             };
         }
         if let Some(id) = source.clashing_schema {
@@ -449,8 +449,8 @@ impl<'a> Planner<'a> {
             Ok(Mirroring)
         } else if is_same {
             refused(
-                "It takes writes here. With --failback it follows the source again, and the records that only this \
-                 cluster has are truncated, and saved for `chronik salvage`."
+                "It is writable on this cluster. With --failback it is mirrored from the source again, and the \
+                 records that only this cluster has are truncated, and saved for `chronik salvage`."
                     .to_owned(),
             )
         } else {
@@ -509,7 +509,7 @@ impl<'a> Planner<'a> {
     fn follow(&mut self, source: &SourceTopic) -> Result<Vec<Change>, CommandError> {
         let (topic, mut mirrored) = self.read_only(&source.name)?;
         if mirrored.source_id != source.id && mirrored.source_id != TopicId::ZERO {
-            return refused("The source has another topic of that name now.".to_owned());
+            return refused("The source's topic of that name has a different topic id now.".to_owned());
         }
         let epoch = epoch_above(source)?;
         let mut keys = self.followed(source);
@@ -538,7 +538,7 @@ impl<'a> Planner<'a> {
         let (topic, mut mirrored) = self.own(name)?;
         let from = std::mem::replace(&mut mirrored.state, to);
         if !may_change(from, to, is_coordinator) {
-            return refused(format!("It is {from}, so it cannot be {to} next."));
+            return refused(format!("Its mirror state cannot change from {from} to {to}."));
         }
         if from == to {
             return Ok(Vec::new());
@@ -613,7 +613,7 @@ impl<'a> Planner<'a> {
         let state = self.context.state;
         match state.topic_named(name).zip(state.mirrored(name)) {
             Some((topic, mirrored)) if mirrored.mirror == self.mirror.name => Ok((topic, mirrored)),
-            _ => refused(format!("It is no topic of the mirror {}.", self.mirror.name)),
+            _ => refused(format!("The topic does not belong to the mirror {}.", self.mirror.name)),
         }
     }
 

@@ -97,7 +97,10 @@ fn check_factor_unchanged(partition: &Partition, wanted: usize) -> Result<(), Co
     if present == wanted {
         return Ok(());
     }
-    let message = format!("The partition has {present} replicas, and the request forbids going to {wanted}.");
+    let message = format!(
+        "The partition has {present} replicas. The request lists {wanted}, but does not allow a \
+        new replication factor."
+    );
     Err(CommandError::new(ErrorCode::InvalidReplicationFactor, message))
 }
 

@@ -44,7 +44,7 @@ pub(super) fn check_topic(
     // The topic has been compacted without tiering, so each replica has dropped tombstones at its own pace. Remote
     // segments from one replica could not be combined with the local segments of another.
     if before.as_ref().is_some_and(|before| before.cleanup_compact && !before.remote_storage) {
-        return refuse("unless it has done so from the beginning: copy its records to a new topic");
+        return refuse("once it has been compacted without it: copy its records to a new topic");
     }
     if !after.remote_copy_disabled && after.local_retention_ms.or(after.local_retention_bytes).is_none() {
         return refuse(

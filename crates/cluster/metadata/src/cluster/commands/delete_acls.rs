@@ -29,8 +29,8 @@ pub(super) fn decide(context: &Context<'_>, command: DeleteAcls) -> Decision<Cha
     let mut listed = 0;
     let mut delete = |filter: AclFilter| {
         if compared > COMPARISONS_MAX || listed > LISTED_BYTES_MAX {
-            let message =
-                "The filters of this request match too much together: send this one in another request.";
+            let message = "The earlier filters have used up this request's limit on matching ACLs: send this \
+                           filter in another request.";
             return Err(CommandError::new(ErrorCode::PolicyViolation, message));
         }
         compared += known.len();

@@ -50,8 +50,8 @@ pub(super) fn check_sources(
         let login = MirrorConfig::key(name, "client");
         if stored.contains_key(&*login) && !is_named(&login) {
             return refuse(format!(
-                "The stored login of the mirror {name} is not sent to another address. Give it again with the \
-                 address, in {login} or with `chronik mirror alter --source-config`."
+                "The stored login of the mirror {name} is not reused for a new source address. Give the login again \
+                 together with the address, in {login} or with `chronik mirror alter --source-config`."
             ));
         }
     }
@@ -88,9 +88,10 @@ fn check_unused(context: &Context<'_>, name: &str) -> Result<(), CommandError> {
 /// Refuses to add partitions to a topic that is being mirrored.
 pub(super) fn check_extension(context: &Context<'_>, topic: &str) -> Result<(), CommandError> {
     match context.state.mirrored(topic).filter(|mirrored| mirrored.state.is_read_only()) {
-        Some(of) => {
-            refuse(format!("The mirror {} fills {topic}. Add the partitions at its source.", of.mirror))
-        }
+        Some(of) => refuse(format!(
+            "The mirror {} copies {topic} from another cluster. Add the partitions at its source.",
+            of.mirror
+        )),
         None => Ok(()),
     }
 }

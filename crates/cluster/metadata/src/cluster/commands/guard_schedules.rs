@@ -8,8 +8,8 @@ use chronik_types::{ErrorCode, check_topic_name};
 use super::{CommandError, Context, guard_internal_topics};
 use crate::cluster::{ConfigResource, ResourceKind, configuration};
 
-const KEYS_WOULD_MOVE: &str =
-    "cancellations would miss the pending records. Create another schedule for the same target";
+const KEYS_WOULD_MOVE: &str = "keys would move to other partitions, so cancellations would miss the pending \
+    records. Create another schedule for the same target";
 
 /// Checks a topic's new overrides. `before` is `None` for a new topic. The target need not exist.
 pub(super) fn check_topic(

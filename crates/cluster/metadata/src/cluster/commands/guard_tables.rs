@@ -101,7 +101,7 @@ pub(super) fn check_topic(
     let suffix =
         name.replace('.', "_").rsplit_once("__").map(|(_, suffix)| suffix.to_owned()).unwrap_or_default();
     if suffix.len() == 8 && suffix.bytes().all(|digit| digit.is_ascii_hexdigit()) {
-        return refuse("names that end in __ and eight digits are those of replaced tables");
+        return refuse("names that end in __ and eight hexadecimal digits are reserved for replaced tables");
     }
     if let Some(id) = context.state.kafka_node() {
         return refuse(&format!("node {id} runs Kafka, which keeps no tables; first move it to Chronik"));

@@ -144,7 +144,9 @@ fn changes(context: &Context<'_>, command: AdvanceRecovery) -> Result<Vec<Change
         AdvanceRecovery::Exclude(brokers) => {
             let is_unknown = |id: &&NodeId| state.broker(**id).is_none() && !recovery.awaited.contains(id);
             if let Some(id) = brokers.iter().find(is_unknown) {
-                return refused(format!("The recovery does not wait for a broker {id}."));
+                return refused(format!(
+                    "Broker {id} is not registered, and the recovery is not waiting for it."
+                ));
             }
             recovery.excluded.extend(brokers);
         }

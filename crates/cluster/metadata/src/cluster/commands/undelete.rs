@@ -46,7 +46,7 @@ fn undelete(context: &Context<'_>, command: Undelete) -> Result<(Vec<Change>, Pl
     let (settings, mut plan) = without_services(context, &kept);
     if let Some(successor) = context.state.topic(kept.next_id) {
         if *successor.name != *request.name {
-            return Err(refused(format!("It is already returning as {}.", successor.name)));
+            return Err(refused(format!("The topic is already being undeleted as {}.", successor.name)));
         }
         return Ok((Vec::new(), plan));
     }

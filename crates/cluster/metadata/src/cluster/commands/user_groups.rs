@@ -83,7 +83,8 @@ fn check_name(kind: &str, name: &str) -> Result<(), CommandError> {
         return Ok(());
     }
     let message = format!(
-        "Name one {kind}, in 1 to {NAME_BYTES_MAX} bytes. An ACL for everybody has the principal User:*."
+        "The name of a {kind} must have 1 to {NAME_BYTES_MAX} bytes, and cannot be *. An ACL for everybody has the \
+         principal User:*."
     );
     Err(CommandError::new(ErrorCode::InvalidRequest, message))
 }

@@ -140,8 +140,10 @@ impl ClusterState {
     }
 
     fn remove_topic(&mut self, id: TopicId) {
-        let topic =
-            self.topics.remove(&id).unwrap_or_else(|| panic!("topic {id} is removed, but there is none"));
+        let topic = self
+            .topics
+            .remove(&id)
+            .unwrap_or_else(|| panic!("a record removes topic {id}, which does not exist"));
         for (index, partition) in &topic.partitions {
             self.index.note((id, *index), Some(partition), None);
         }
@@ -174,7 +176,7 @@ impl ClusterState {
                 Record::PartitionChange(record) => {
                     let index = record.partition_id;
                     let Some(partition) = topic.partitions.get_mut(index) else {
-                        panic!("partition {}-{index} changes, but there is none", topic.name)
+                        panic!("a record changes partition {}-{index}, which does not exist", topic.name)
                     };
                     let before = partition.clone();
                     partition.merge(record);
@@ -195,7 +197,7 @@ impl ClusterState {
         } else {
             let id = self
                 .topic_id(name)
-                .unwrap_or_else(|| panic!("topic {name} loses its ELRs, but there is none"));
+                .unwrap_or_else(|| panic!("a record clears the ELRs of topic {name}, which does not exist"));
             self.clear_elr_of(id);
         }
     }
@@ -219,7 +221,11 @@ impl ClusterState {
 
     fn change_broker(&mut self, record: &BrokerRegistrationChangeRecord) {
         let broker = self.broker_mut(record.broker_id);
-        assert_eq!(broker.epoch, record.broker_epoch, "broker {} changes in another epoch", record.broker_id);
+        assert_eq!(
+            broker.epoch, record.broker_epoch,
+            "a record for broker {} has the wrong broker epoch",
+            record.broker_id
+        );
         match record.fenced {
             0 => {}
             fenced => broker.fenced = fenced > 0,
@@ -279,7 +285,9 @@ impl ClusterState {
 }
 
 fn topic_mut(topics: &mut OrdMap<TopicId, Arc<Topic>>, id: TopicId) -> &mut Topic {
-    Arc::make_mut(topics.get_mut(&id).unwrap_or_else(|| panic!("topic {id} changes, but there is none")))
+    Arc::make_mut(
+        topics.get_mut(&id).unwrap_or_else(|| panic!("a record changes topic {id}, which does not exist")),
+    )
 }
 
 /// The name that a topic's metrics would get, if it has a character that metrics replace

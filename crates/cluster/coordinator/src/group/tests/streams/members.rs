@@ -274,7 +274,7 @@ fn malformed_heartbeats_are_refused() {
         GROUP_MAX_SIZE_REACHED The group is full: group.streams.max.size is 1.
         INVALID_REQUEST MemberEpoch -2 needs an InstanceId.
         INVALID_REQUEST MemberEpoch -3 is below -2.
-        FENCED_MEMBER_EPOCH The member is at epoch 2, not 9. Give up everything, and join again.
+        FENCED_MEMBER_EPOCH The member is at epoch 2, not 9. Release its whole assignment, and join again.
         INVALID_REQUEST Send all three lists of tasks, or none.
         INVALID_REQUEST Only a join may carry a Topology.
         INVALID_REQUEST The topology has no subtopology 7.
