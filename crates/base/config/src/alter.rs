@@ -231,26 +231,34 @@ fn check_broker(resource: Resource, overrides: &Overrides<'_>) -> Result<(), Con
         (!found.is_empty()).then(|| found.join(", "))
     };
     if let Some(names) = names(&|_, key| !key.is_dynamic()) {
-        return Err(ConfigError::Conflict(format!("only a restart changes {names}: edit the node's file")));
+        return Err(ConfigError::Conflict(format!(
+            "{names} cannot be changed while the node runs: edit its configuration file and restart it"
+        )));
     }
     if let Some(names) = names(&|name, _| PER_LISTENER.contains(&name)) {
         return Err(ConfigError::Conflict(format!(
-            "while the node runs, {names} can change only with listener.name.NAME. in front"
+            "while the node runs, {names} can be changed only per listener: add the prefix listener.name.NAME."
         )));
     }
     if resource == Resource::AllBrokers
         && let Some(names) = names(&|_, key| key.update == UpdateMode::PerBroker)
     {
-        return Err(ConfigError::Conflict(format!("each broker has its own {names}: name the broker")));
+        return Err(ConfigError::Conflict(format!(
+            "each broker has its own {names}: set it on one broker, not as a cluster-wide default"
+        )));
     }
     if resource == Resource::Broker && overrides.contains_key(RULES) {
-        return Err(ConfigError::Conflict(format!("{RULES} holds for the whole cluster: name no broker")));
+        return Err(ConfigError::Conflict(format!(
+            "{RULES} applies to the whole cluster: set it without a broker id"
+        )));
     }
     if resource == Resource::Broker
         && let Some(names) =
             names(&|name, _| crate::MirrorConfig::owns(name) || crate::BalanceConfig::owns(name))
     {
-        return Err(ConfigError::Conflict(format!("{names} holds for the whole cluster: name no broker")));
+        return Err(ConfigError::Conflict(format!(
+            "{names} applies to the whole cluster: set it without a broker id"
+        )));
     }
     check_each(resource, overrides)?;
     overrides.iter().try_for_each(|(key, value)| crate::MirrorConfig::check(key, value))
@@ -450,15 +458,22 @@ mod tests {
         let (code, text) = refused(Resource::Broker, &[("num.partitions", "3")]);
         assert_eq!(
             (code, text.as_str()),
-            (ErrorCode::InvalidRequest, "only a restart changes num.partitions: edit the node's file")
+            (
+                ErrorCode::InvalidRequest,
+                "num.partitions cannot be changed while the node runs: edit its configuration file and restart it"
+            )
         );
         let (_, text) = refused(Resource::AllBrokers, &[("ssl.keystore.password", "abc")]);
         assert_eq!(
             text,
-            "while the node runs, ssl.keystore.password can change only with listener.name.NAME. in front"
+            "while the node runs, ssl.keystore.password can be changed only per listener: add the prefix \
+             listener.name.NAME."
         );
         let (_, text) = refused(Resource::AllBrokers, &[("principal.builder.class", "x")]);
-        assert_eq!(text, "each broker has its own principal.builder.class: name the broker");
+        assert_eq!(
+            text,
+            "each broker has its own principal.builder.class: set it on one broker, not as a cluster-wide default"
+        );
         check_overrides(Resource::Broker, [("listeners", "PLAINTEXT://:1")], &Layers::none()).unwrap();
         let (code, text) = refused(Resource::Broker, &[("log.retention.ms", "x")]);
         assert_eq!(

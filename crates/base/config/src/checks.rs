@@ -147,7 +147,8 @@ fn check_addresses(layers: &Layers<'_>) -> Result<(), ConfigError> {
     let overrides = layers.set(OVERRIDES).map(|value| value.to_string()).unwrap_or_default();
     if of(layers, "max.connections.per.ip") == 0 && overrides.is_empty() {
         return refuse(
-            "max.connections.per.ip=0 locks out every host that max.connections.per.ip.overrides lacks",
+            "max.connections.per.ip=0 would lock every client out; raise it, or list the allowed hosts in \
+             max.connections.per.ip.overrides",
         );
     }
     for entry in overrides.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
@@ -282,7 +283,10 @@ mod tests {
         assert!(fault(&[("replica.lag.time.max.ms", "1")]).starts_with("replica.fetch.wait.max.ms"));
         assert!(fault(&[("replica.socket.timeout.ms", "100")]).contains("above replica.socket.timeout.ms"));
         assert!(fault(&[("queued.max.request.bytes", "5")]).starts_with("queued.max.request.bytes"));
-        assert!(fault(&[("max.connections.per.ip", "0")]).starts_with("max.connections.per.ip=0 locks out"));
+        assert!(
+            fault(&[("max.connections.per.ip", "0")])
+                .starts_with("max.connections.per.ip=0 would lock every client out; raise it")
+        );
         assert!(fault(&[("max.connections.per.ip.overrides", "a:b")]).contains("host:limit"));
         for protocols in ["share", "consumer"] {
             assert!(

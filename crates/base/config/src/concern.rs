@@ -16,7 +16,7 @@ pub enum Concern {
 }
 
 const JAAS_NEEDS_PREFIX: &str =
-    "credentials are a listener's and a mechanism's, as in listener.name.sasl_ssl.plain.sasl.jaas.config";
+    "it needs a listener and mechanism prefix, as in listener.name.sasl_ssl.plain.sasl.jaas.config";
 
 /// The Java package of Kafka's classes that retrieve and validate OAuth tokens.
 const TOKEN_PACKAGE: &str = "org.apache.kafka.common.security.oauthbearer.";

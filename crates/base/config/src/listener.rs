@@ -334,7 +334,7 @@ fn inter_broker(
     if is_broker && !advertised.iter().any(|endpoint| endpoint.listener == name) {
         let known: Vec<&str> = advertised.iter().map(|endpoint| &*endpoint.listener).collect();
         return Err(conflict(format!(
-            "brokers are to use the listener {name}, but this one advertises only {}; set inter.broker.listener.name",
+            "the inter-broker listener is {name}, but this broker advertises only {}; set inter.broker.listener.name",
             known.join(",")
         )));
     }

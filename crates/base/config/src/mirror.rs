@@ -189,7 +189,9 @@ impl MirrorConfig {
                     .and_then(|(key, value)| Some((find(Scope::Topic, key.trim())?, value)));
                 match found {
                     Some((key, value)) => key.parse(value).map(drop),
-                    None => refuse(format!("{pair} is not key=value with the key of a topic")),
+                    None => {
+                        refuse(format!("{pair} is not of the form key=value, where key is a topic setting"))
+                    }
                 }
             }),
             "replication.factor" if value.trim().parse::<i16>().is_ok_and(|factor| factor < 1) => {

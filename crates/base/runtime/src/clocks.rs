@@ -62,7 +62,9 @@ pub enum ClockProblem {
         "nothing expires, and uploads, schedules and tables wait, until its clock has been compared with another"
     )]
     Uncompared,
-    #[error("its clock is {0} s ahead of another node's, by which things expire and become due meanwhile")]
+    #[error(
+        "its clock is {0} s ahead of another node's, so it uses that node's time to decide what has expired or is due"
+    )]
     Ahead(u64),
     #[error("its clock is {0} s behind another node's, so things may expire and become due that much later")]
     Behind(u64),

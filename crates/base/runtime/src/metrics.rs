@@ -96,7 +96,8 @@ crate::metrics! {
             "Longest recent probe sync of a log directory; 0 while the directories are idle";
         pub is_unreachable: Gauge = "chronik_broker_unreachable", "1 while most other brokers cannot reach this one";
         pub unreachable_brokers: Gauge = "chronik_unreachable_brokers", "Brokers that this one cannot reach";
-        pub metadata_offset: Gauge = "chronik_metadata_applied_offset", "Metadata log applied up to";
+        pub metadata_offset: Gauge = "chronik_metadata_applied_offset",
+            "Offset up to which this node has applied the metadata log";
         pub controller_epoch: Gauge = "chronik_controller_epoch", "Epoch of the active controller";
         pub is_controller: Gauge = "chronik_controller_active", "Whether this node is the active controller";
         pub quorum_end: Gauge = "chronik_quorum_log_end_offset", "End of this node's metadata log";

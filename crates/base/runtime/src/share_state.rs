@@ -16,7 +16,8 @@ crate::metrics! {
     pub struct ShareStateMetrics {
         pub writes: Counter = "chronik_share_coordinator_writes_total",
             "Writes of share state that this coordinator has answered";
-        write_micros: Counter = "chronik_share_coordinator_write_microseconds_total", "Time that those writes took";
+        write_micros: Counter = "chronik_share_coordinator_write_microseconds_total",
+            "Time spent on the writes of share state that this coordinator has answered";
         pub dead_letters: Counter = "chronik_share_dead_letters_total", "Dead letters written";
         pub dead_letter_failures: Counter = "chronik_share_dead_letter_failures_total",
             "Failed attempts to write dead letters";

@@ -17,7 +17,7 @@ crate::metrics! {
         pub waiting: u64 = "chronik_share_records_waiting", "Records that wait for delivery";
         pub paused: u64 = "chronik_share_records_paused", "Waiting records whose pause has not ended";
         pub blocked: u64 = "chronik_share_records_blocked", "Waiting records behind an unfinished one of their key";
-        pub blocked_keys: u64 = "chronik_share_keys_blocked", "Keys that have such records";
+        pub blocked_keys: u64 = "chronik_share_keys_blocked", "Keys that have blocked records";
         pub failing_keys: u64 = "chronik_share_keys_failing",
             "Keys whose first unfinished record has failed at least once";
         pub lookahead_max: u64 = "chronik_share_records_lookahead_max",
@@ -44,7 +44,7 @@ crate::metrics! {
             "Failed writes to a share coordinator";
         pub loads: Counter = "chronik_share_partition_loads_total", "Share partitions loaded";
         pub load_milliseconds: Counter = "chronik_share_partition_load_milliseconds_total",
-            "Time that those loads took";
+            "Time spent loading share partitions";
         /// Records that were accepted, released, rejected and renewed, in this order.
         pub acknowledged: [Counter; 4];
         /// The share partitions, as of the latest scrape.

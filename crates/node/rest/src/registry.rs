@@ -65,7 +65,8 @@ impl Service {
                 Ok(true) => LEVEL_INTERVAL,
                 Ok(false) | Err(Error { code: Code::NoLeader | Code::Timeout, .. }) => SEARCH_INTERVAL,
                 Err(error) => {
-                    tracing::warn!(%error, "the other registry's default compatibility level is not kept: set chronik.registry.compatibility.level to it");
+                    tracing::warn!(%error, "the other registry's default compatibility level could not be copied: set \
+                        chronik.registry.compatibility.level to it");
                     LEVEL_INTERVAL
                 }
             };
@@ -103,7 +104,7 @@ async fn exchange(
     let (status, body) = answer.map_err(|error| {
         let group = &service.config.group;
         Code::Forwarding.with(format!(
-            "The leader of the group {group} must decide writes, but does not answer: {error:#}"
+            "Writes are forwarded to the registry that leads the group {group}, but it does not answer: {error:#}"
         ))
     })?;
     Ok(Response { status, body: String::from_utf8_lossy(&body).into_owned() })

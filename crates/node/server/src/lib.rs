@@ -178,7 +178,8 @@ async fn start(
     if let Err(error) = RealDisk::restrict_metadata(&config.metadata_log_dir) {
         tracing::warn!(
             dir = %config.metadata_log_dir.display(), %error,
-            "other users may be able to read passwords in the metadata log: make this process's user its owner"
+            "other users may be able to read passwords in the metadata log: change the owner of its directory to the \
+             user that runs this node"
         );
     }
     let id = config.node_id;

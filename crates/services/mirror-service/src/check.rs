@@ -41,13 +41,13 @@ const NEEDS: [(ApiKey, i16, &str, &str); 4] = [
     (
         ApiKey::DescribeTransactions,
         0,
-        "The source has no DescribeTransactions, so transactional ids do not follow.",
+        "The source has no DescribeTransactions, so transactional ids are not copied.",
         "Restart transactional producers when they move here.",
     ),
     (
         ApiKey::DescribeConfigs,
         1,
-        "The source has no DescribeConfigs, so the settings of topics do not follow.",
+        "The source has no DescribeConfigs, so the settings of topics are not copied.",
         "Give them with --topic-config, at least cleanup.policy.",
     ),
     (
@@ -239,7 +239,7 @@ impl Check<'_> {
             .filter(|one| one.settings.is_empty() && self.cluster.internal_topic(&one.name).is_none());
         self.name(
             is_chosen && !self.config.topic_settings.contains_key("cleanup.policy"),
-            "The settings cannot be read of",
+            "The mirror cannot read the settings of",
             unread.map(|topic| &topic.name),
             "Allow the mirror's login DescribeConfigs on them, or give cleanup.policy and the others with \
              --topic-config. Their retention here is unlimited unless you give one.",
@@ -373,7 +373,7 @@ impl Check<'_> {
         let remedy = "Expect records after those offsets to be delivered again, and their delivery counts to begin anew.";
         self.name(
             false,
-            "Only the settings and the start offsets follow of the share groups",
+            "Only the settings and the start offsets are copied for the share groups",
             shares,
             remedy,
         );
@@ -398,7 +398,7 @@ impl Check<'_> {
             Err(_) => return,
         };
         if !follows && !acls.is_empty() {
-            let text = format!("The source has {} ACLs, which do not follow.", acls.len());
+            let text = format!("The source has {} ACLs, which are not copied.", acls.len());
             self.add(false, text, "Copy them with --acls, if its principals mean the same people here.");
         }
         let users: SortedSet<String> =
@@ -409,7 +409,7 @@ impl Check<'_> {
             "Declare them with `chronik user join`, or set chronik.sasl.oauthbearer.groups.claim.name.";
         self.name(
             false,
-            "Members do not follow, and the source has ACLs for the groups of users",
+            "Group memberships are not copied, and the source has ACLs for the user groups",
             groups,
             remedy,
         );
@@ -419,7 +419,7 @@ impl Check<'_> {
             principals.into_iter().filter(|one| *one != WILDCARD_PRINCIPAL && !users.contains(*one));
         let remedy =
             "Create those that do not log in with a certificate, a token or a ticket: see `chronik user`.";
-        self.name(false, "Passwords do not follow, and there is no SCRAM user here for", unknown, remedy);
+        self.name(false, "Passwords are not copied, and there is no SCRAM user here for", unknown, remedy);
     }
 
     async fn quotas(&mut self) {
@@ -427,7 +427,7 @@ impl Check<'_> {
         let response = broker.request(i16::MAX, TIMEOUT, DescribeClientQuotasRequest::default()).await;
         let count = response.ok().and_then(|response| response.entries).map_or(0, |entries| entries.len());
         if count > 0 {
-            let text = format!("The source has quotas for {count} users or clients, which do not follow.");
+            let text = format!("The source has quotas for {count} users or clients, which are not copied.");
             self.add(false, text, "Set them here with `chronik quota`.");
         }
     }

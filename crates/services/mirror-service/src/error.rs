@@ -45,10 +45,13 @@ pub(crate) enum Error {
     UnknownMirror(String),
     #[error("this cluster enforces no ACLs: set authorizer.class.name on its nodes")]
     NoAuthorizer,
-    #[error("the source's ACLs come to more than {max} here: create them by hand, with prefixes")]
+    #[error(
+        "copying the source's ACLs would create more than {max} ACLs here: create prefixed ACLs by hand instead"
+    )]
     TooManyAcls { max: usize },
     #[error(
-        "the ACL {acl} is not copied, since it would open this cluster's own {name}. If intended, create it here"
+        "the ACL {acl} is not copied, since it would grant access to this cluster's own {name}. If intended, \
+         create it here"
     )]
     AclOpensLocal { acl: Box<Acl>, name: String },
     #[error(

@@ -82,9 +82,10 @@ impl Service for Mirrors {
             let is_compared = mirror.followed.lock().is_compared;
             let has_asked = is_compared && mirror.copies.lock().are_answered();
             if !has_asked && mirror.view().topics.values().any(|of| of.state.is_read_only()) {
-                pending
-                    .unknown
-                    .push(format!("the mirror {} has not compared all with its source", mirror.name));
+                pending.unknown.push(format!(
+                    "the mirror {} has not finished comparing this cluster with its source",
+                    mirror.name
+                ));
             }
         }
         Box::pin(std::future::ready(pending))

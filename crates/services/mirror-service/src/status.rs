@@ -75,15 +75,19 @@ pub(crate) fn page(mirrors: &[Arc<Mirror>]) -> Page {
     const BY_TOPIC: [(&str, &str, OfTopic); 3] = [
         (
             "chronik_mirror_lag_seconds",
-            "What a failover would lose of the partitions that this broker leads",
+            "Seconds of records that a failover would lose, in the mirrored partitions that this broker leads",
             |all| all.iter().filter_map(|one| one.lag_ms).max().map(|ms| ms as f64 / 1000.0),
         ),
-        ("chronik_mirror_lag_offsets", "How far those partitions are behind the source", |all| {
-            Some(all.iter().filter_map(|one| Some((one.source_end? - one.end).max(0) as f64)).sum())
-        }),
-        ("chronik_mirror_partitions_failed", "Those that are no longer copied", |all| {
-            Some(all.iter().filter(|one| one.failure.is_some()).count() as f64)
-        }),
+        (
+            "chronik_mirror_lag_offsets",
+            "Offsets by which the mirrored partitions that this broker leads are behind the source",
+            |all| Some(all.iter().filter_map(|one| Some((one.source_end? - one.end).max(0) as f64)).sum()),
+        ),
+        (
+            "chronik_mirror_partitions_failed",
+            "Mirrored partitions that this broker leads and that are no longer copied",
+            |all| Some(all.iter().filter(|one| one.failure.is_some()).count() as f64),
+        ),
     ];
     let mut page = Page::default();
     if mirrors.is_empty() {

@@ -49,7 +49,7 @@ impl Registry {
         let offset = self.client.append(topic, PARTITION, batch, TIMEOUT).await;
         let offset = offset
             .map_err(|error| Code::Store.with(format!("The level cannot be stored: {}.", error.code())))?;
-        tracing::info!(level = level.name(), "the default compatibility level of the other registry is kept");
+        tracing::info!(level = level.name(), "copied the default compatibility level of the other registry");
         self.reached(topic, offset.next()).await.map(|_| true)
     }
 }

@@ -184,7 +184,8 @@ impl Registry {
         drop((outcome, snapshot));
         requester.charge_write(bytes, TIMEOUT).map_err(|debt| {
             Code::OverQuota.with(format!(
-                "What the registry stores counts as produced, and the byte quota is exceeded for another {} ms.",
+                "Writes to the registry count against the producer quota, and the byte quota is exceeded for \
+                 another {} ms.",
                 debt.as_millis()
             ))
         })?;

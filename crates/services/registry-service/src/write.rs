@@ -173,7 +173,11 @@ impl Registry {
             );
         }
         for warning in &outcome.warnings {
-            tracing::warn!(path = request.target(), warning, "a compatible schema changes what readers get");
+            tracing::warn!(
+                path = request.target(),
+                warning,
+                "the new schema is compatible, but changes how existing records are read"
+            );
         }
         Ok((RegistryAnswer::Response(outcome.response), snapshot.next.plus(outcome.records.len() as i64)))
     }

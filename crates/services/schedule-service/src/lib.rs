@@ -156,7 +156,9 @@ impl Schedules {
             return Err(match config.writer {
                 _ if config.schedule.is_none() => refuse("is no schedule: it has no chronik.schedule.target"),
                 Writer::Clients => ErrorCode::NotLeaderOrFollower.into(),
-                _ => refuse("is a copy, whose records are looked at only once it is writable"),
+                _ => {
+                    refuse("is a read-only copy; its pending records are not available until it is writable")
+                }
             });
         };
         let query = handle.ask(Some(select), limit);

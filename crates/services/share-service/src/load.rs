@@ -207,7 +207,8 @@ impl Queue {
         };
         tracing::warn!(
             group = &*self.key.group, partition = %self.source.name, from = %stored.start_offset, to = %kept.start_offset,
-            "the log has lost records that the share group had received: the records at their offsets are delivered"
+            "the log has lost records that the share group had received: new records at the same offsets will \
+             be delivered"
         );
         // Only a new state epoch can move the start back. If the write after it is lost, records are delivered twice.
         let state_epoch = stored.state_epoch.saturating_add(1);

@@ -151,7 +151,7 @@ impl Tables {
             .any(|other| other.predecessor.as_deref() == Some(id) && !other.is_dropping)
         {
             let message =
-                "the new table has yet to take over which rows were erased; try again once it has begun";
+                "the new table has not yet copied the list of erased rows; try again once it has started";
             return Err(Refusal::new(ErrorCode::RequestTimedOut, message));
         }
         handle.state.lock().drop_requested = Some(id.to_owned());
@@ -162,7 +162,7 @@ impl Tables {
     async fn recreate_table(&self, handle: &Handle, id: &str) -> Result<(), Refusal> {
         // The client may just have changed the table's settings through another broker.
         if let Some(node) = self.cluster.current_image().await?.state.nodes_below(2).next() {
-            let message = format!("node {node} knows no replaced tables; first upgrade it");
+            let message = format!("node {node} runs a version that cannot recreate tables; first upgrade it");
             return Err(Refusal::new(ErrorCode::InvalidRequest, message));
         }
         let config = self.active_config(handle).ok_or_else(|| refusal(&Failure::NotActive))?;

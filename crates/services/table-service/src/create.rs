@@ -83,7 +83,7 @@ impl Tables {
         let old = old.map(Entry::replaced);
         let all: Vec<_> = old.iter().chain([&entry]).map(|one| (one.topic_id(), Some(one))).collect();
         self.store_entries(handle.leadership, &all).await?;
-        tracing::info!(topic = %handle.topic, location = entry.location, "the topic has got a table");
+        tracing::info!(topic = %handle.topic, location = entry.location, "created a table for the topic");
         Ok(entry)
     }
 
@@ -264,7 +264,7 @@ impl Tables {
             tracing::warn!(
                 topic = entry.topic,
                 location = entry.location,
-                "the folder of a dropped table stays"
+                "the folder of a dropped table is not deleted, because it may not belong to that table"
             );
         }
         self.store_entry(handle.leadership, handle.topic_id, None).await?;

@@ -23,7 +23,8 @@ pub enum Failure {
     #[error("the catalog has put the table in {0}, which is in use; have it choose an empty folder")]
     FolderInUse(String),
     #[error(
-        "an upsert table follows its topic: produce a tombstone for the key, and set max.compaction.lag.ms"
+        "rows cannot be erased directly from an upsert table: produce a tombstone for the key, and set \
+         max.compaction.lag.ms"
     )]
     NotAppend,
     #[error("a new table is filled from the topic, which must exist and have chronik.table on")]
@@ -65,7 +66,8 @@ pub enum Failure {
     #[error("the topic still has its {} table; set chronik.table back, or run `chronik table recreate` or `drop`", .0.name())]
     OtherMode(TableMode),
     #[error(
-        "remote segments are encrypted, but tables cannot be; chronik.tables.unencrypted.enable=true allows that"
+        "remote segments are encrypted, but tables cannot be; set chronik.tables.unencrypted.enable=true to write \
+         tables unencrypted"
     )]
     Unencrypted,
     #[error(

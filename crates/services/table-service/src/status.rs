@@ -229,7 +229,9 @@ pub(crate) fn page(tables: &[Status]) -> Page {
         ("files", "Data files and delete files of the table's current snapshot", |one| {
             (one.totals.data_files + one.totals.delete_files) as f64
         }),
-        ("bytes", "The size of those files", |one| one.totals.bytes as f64),
+        ("bytes", "Size of the data files and delete files of the table's current snapshot", |one| {
+            one.totals.bytes as f64
+        }),
         ("bad_records_total", "Records that could not be decoded", |one| one.totals.bad_records as f64),
         ("missed_offsets_total", "Offsets that were deleted before the table had them", |one| {
             one.totals.missed_offsets as f64

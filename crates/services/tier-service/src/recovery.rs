@@ -68,7 +68,7 @@ impl Tiering {
                 }
             }
             for error in &survey.damaged {
-                tracing::warn!(%error, "a remote segment is left out");
+                tracing::warn!(%error, "skipping a damaged remote segment");
             }
         }
         outcome
@@ -151,7 +151,8 @@ impl Tiering {
         if !self.cluster.run_maintenance(catch_up).await? {
             return Err(Failure::Stale);
         }
-        tracing::info!(partition = %id, end = %local.offset, "the bucket is ahead of the log, which continues behind it");
+        tracing::info!(partition = %id, end = %local.offset, "the object store has later records than the local log, \
+            so the log now continues after the last remote segment");
         Ok(())
     }
 

@@ -28,7 +28,7 @@ pub(super) async fn pending_deletions(tiering: Arc<Tiering>) -> Pending {
         match tiering.env().timeout(LISTING_TIMEOUT, tiering.remote.bucket.list(None)).await {
             Some(Ok(listing)) => listed = listing.segments,
             Some(Err(error)) => pending.unknown.push(format!("the bucket cannot be listed: {error}")),
-            None => pending.unknown.push("the bucket is not listed in time".to_owned()),
+            None => pending.unknown.push("listing the bucket timed out".to_owned()),
         }
     }
     let here = Arc::clone(&tiering);

@@ -63,8 +63,12 @@ pub(super) async fn run(tiering: Arc<Tiering>, context: Context) -> Result<Infal
                 }
             }
         }
-        let problem =
-            |reason| Problem::new(reason, "nothing is uploaded meanwhile; `chronik doctor` tries the store");
+        let problem = |reason| {
+            Problem::new(
+                reason,
+                "nothing is uploaded meanwhile; run `chronik doctor` to test the object store",
+            )
+        };
         context.monitor.report("store", tiering.store_failure().map(problem));
         tiering.env().sleep(pause).await;
     }

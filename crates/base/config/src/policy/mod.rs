@@ -288,7 +288,7 @@ impl Subject {
         let found = fixed.find(|one| one.word() == word).or(find(Scope::Topic, word).map(Subject::Setting));
         found.ok_or_else(|| {
             format!(
-                "{}; a condition is on one, or on name, partitions or replicas",
+                "{}; a condition must test a topic setting, or name, partitions or replicas",
                 super::alter::unknown(Resource::Topic, word)
             )
         })

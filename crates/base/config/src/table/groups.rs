@@ -60,7 +60,7 @@ keys! { GROUPS, Broker;
         "Largest write buffer that is kept for reuse.";
     "group.coordinator.rebalance.protocols", List = "classic,consumer,streams", ListOf(&["consumer",
         "classic", "share", "streams"]), Medium, ReadOnly, public, Acts,
-        "Group protocols that are served; classic must be among them. Only share.version switches share groups.";
+        "Group protocols that are served; classic must be among them. Share groups depend only on share.version.";
     "group.coordinator.threads", Int = "4", Min(1), High, ReadOnly, public, NoMeaning(THREADS),
         "How many threads run the coordinator.";
     "group.initial.rebalance.delay.ms", Int = "3000", Any, Medium, ReadOnly, public, Acts,

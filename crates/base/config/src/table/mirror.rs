@@ -22,7 +22,7 @@ keys! { MIRROR, Broker;
     "chronik.mirror.NAME.groups", List = "*", Texts, Medium, ClusterWide, public, Acts,
         "Patterns with * and ?, for the groups whose offsets in mirrored topics follow the source.";
     "chronik.mirror.NAME.acls.enable", Boolean = "false", Any, Medium, ClusterWide, public, Acts,
-        "Whether the source's ACLs for mirrored topics, followed groups and transactional ids follow.";
+        "Whether the source's ACLs for mirrored topics, followed groups and transactional ids are copied.";
     "chronik.mirror.NAME.bytes.per.second", Long = "-1", Min(-1), Medium, ClusterWide, public, Acts,
         "The most that each broker copies from the source; -1 is no limit.";
     "chronik.mirror.NAME.fence.enable", Boolean = "true", Any, Low, ClusterWide, public, Acts,

@@ -101,7 +101,7 @@ keys! { NODE, Broker;
         NoMeaning("a node starts in milliseconds"),
         "A node that is not up within this time stops.";
     "unclean.leader.election.interval.ms", Long = "300000", Min(1), Medium, ReadOnly, internal,
-        NoMeaning("every heartbeat of a replica's broker is such a check"),
+        NoMeaning("the controller checks at every heartbeat of a replica's broker"),
         "How often the controller checks for partitions that need an unclean election.";
     "unstable.api.versions.enable", Boolean = "false", Any, High, ReadOnly, internal,
         NoMeaning("versions that Kafka calls unstable are not served"),

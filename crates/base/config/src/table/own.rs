@@ -19,7 +19,7 @@ keys! { OWN, Broker;
         "Memory that schedules, tables, share groups, schema validation, the console and the HTTP API share.";
     "chronik.services.paused", List = "",
         ListOfOrEmpty(&["all", "mirror", "registry", "schedule", "share", "table", "tier"]), Medium, ReadOnly, public, Acts,
-        "Services whose tasks this broker does not run, so that you can remove whatever makes them end the node.";
+        "Services whose tasks this broker does not run. Pause one that crashes the node while you remove the cause.";
     "chronik.group.inline.assignment.max", Int = "2000", Min(0), Low, ReadOnly, public, Acts,
         "Size of the largest group whose assignment is computed within a heartbeat: members x topics + partitions.";
     "chronik.console.connect.url", String = null, Any, Low, ReadOnly, public, Acts,
@@ -93,7 +93,7 @@ keys! { OWN, Broker;
     "chronik.balance.window.ms", Long = "300000", Range(1000, 86_400_000), Low, ClusterWide, public, Acts,
         "The time over which load is measured. A load counts when it has lasted for half of this time.";
     "chronik.topic.rules", String = "", TopicRules, Medium, ClusterWide, public, Acts,
-        "What the controller allows of topics, such as `small: partitions<=12 except for admin; safe: replicas>=3`.";
+        "Rules that topics must satisfy, such as `small: partitions<=12 except for admin; safe: replicas>=3`.";
     "chronik.topic.undelete.ms", Long = "-1", Min(-1), Medium, ClusterWide, public, Acts,
         "How long the controller keeps a deleted topic for `chronik topic undelete`; -1 is log.segment.delete.delay.ms.";
     "chronik.topic.undelete.bytes", Long = "107374182400", Min(0), Low, ClusterWide, public, Acts,
@@ -107,7 +107,7 @@ keys! { OWN, Broker;
     "chronik.tier.read.memory.bytes", Long = "268435456", Min(16_777_216), Medium, ClusterWide, public, Acts,
         "Memory for reading ahead in remote segments, and for their indexes.";
     "chronik.tier.settle.ms", Long = "120000", Min(0), Low, ClusterWide, public, Acts,
-        "How long an abandoned write may still take effect, and local retention waits after tiering is switched on.";
+        "How long an abandoned write may still take effect. Local retention waits as long after tiering is enabled.";
     "chronik.tier.save.interval.ms", Long = "60000", Min(0), Medium, ClusterWide, public, Acts,
         "How often committed offsets are saved in the bucket for a restore, if they changed; 0 saves nothing.";
     "chronik.tier.merge.bytes", Long = "134217728", Range(0, 1_073_741_824), Low, ClusterWide, public, Acts,

@@ -24,7 +24,7 @@ keys! { REGISTRY, Broker;
     "chronik.registry.topic", String = "_schemas", Any, Low, ReadOnly, public, Acts,
         "The topic that holds the schemas; Confluent's kafkastore.topic.";
     "chronik.registry.compatibility.level", String = null, OneOfAnyCase(LEVELS), Medium, ReadOnly, public, Acts,
-        "The level where no config in the registry has one; unset is the level kept at a takeover, or else BACKWARD.";
+        "Default compatibility level; unset uses the one copied from the previous registry, or else BACKWARD.";
     "chronik.registry.validate.fields", Boolean = "false", Any, Low, ReadOnly, public, Acts,
         "Whether reserved field names are enforced, where no config in the registry has validateFields.";
     "chronik.registry.validate.new.schemas", Boolean = "true", Any, Low, ReadOnly, public, Acts,
@@ -42,7 +42,7 @@ keys! { REGISTRY, Broker;
     "chronik.registry.forward.truststore.location", String = null, Any, Low, ReadOnly, public, Acts,
         "A file with the certificates to trust for that leader; unset trusts those of the system.";
     "chronik.registry.produce.unknown.members", String = "refuse", OneOf(&["refuse", "drop"]), Low, ReadOnly, public, Acts,
-        "What producing over HTTP does with a member of a record, or of its Avro data, that has no meaning there.";
+        "What producing over HTTP does with an unknown JSON member in a record or in its Avro data.";
 }
 
 keys! { VALIDATION, Topic;

@@ -2,7 +2,7 @@
 
 use super::rows::*;
 
-const GONE: &str = "it is gone, and a table that still has it stops";
+const GONE: &str = "the setting was removed, and a table whose topic still sets it stops";
 
 keys! { TABLE, Topic;
     "chronik.table", String = "off", OneOf(&["off", "append", "upsert"]), Medium, ClusterWide, internal, Acts,
@@ -14,7 +14,7 @@ keys! { TABLE, Topic;
     "chronik.table.columns", String = "", Columns, Medium, ClusterWide, internal, Acts,
         "The declared columns, such as item string, price double. `chronik table declare` finds them for plain JSON.";
     "chronik.table.closed", Boolean = "false", Any, Low, ClusterWide, internal, Acts,
-        "Whether nothing but the declared columns is stored, not even of a bad record.";
+        "Whether the table stores only the declared columns. If so, it keeps no contents of bad records either.";
     "chronik.table.key", String = "binary", OneOf(&["binary", "string", "schema"]), Low, ClusterWide, internal, Acts,
         "Unless binary, keys are also decoded into the column _kafka_decoded_key.";
     "chronik.table.bad.records", String = "row", OneOf(&["row", "skip", "stop"]), Low, ClusterWide, internal, Acts,
@@ -26,11 +26,11 @@ keys! { TABLE, Topic;
     "chronik.table.maintenance", Boolean = "true", Any, Low, ClusterWide, internal, Acts,
         "Whether small files are merged and snapshots expire.";
     "chronik.table.exclude", List = "", Any, Low, ClusterWide, internal, NoMeaning(GONE),
-        "Of Chronik 1.0; a closed declaration replaces it.";
+        "Removed after Chronik 1.0; use chronik.table.columns with chronik.table.closed instead.";
     "chronik.table.value.subject", String = null, Any, Low, ClusterWide, internal, NoMeaning(GONE),
-        "Of Chronik 1.0; values must name their schema, or be JSON for the declared columns.";
+        "Removed after Chronik 1.0; values must name their schema, or be JSON for the declared columns.";
     "chronik.table.unwrap", String = "none", OneOf(&["none", "debezium"]), Low, ClusterWide, internal, NoMeaning(GONE),
-        "Of Chronik 1.0; Debezium's ExtractNewRecordState replaces it.";
+        "Removed after Chronik 1.0; use Debezium's ExtractNewRecordState instead.";
 }
 
 keys! { TABLES, Broker;
@@ -39,7 +39,7 @@ keys! { TABLES, Broker;
     "chronik.tables.cache.bytes", Long = "67108864", Min(0), Low, ClusterWide, public, Acts,
         "Memory for the key filters of upsert tables, under 2 bytes a row. Beyond it, commits read more from the store.";
     "chronik.tables.overhead.bytes", Long = "8388608", Min(0), Low, ClusterWide, public, Acts,
-        "What a table's files for sparsely filled days may take in ten minutes. Further such records are refused.";
+        "File overhead allowed for records with scattered dates, per topic and broker in 10 minutes; more is refused.";
     "chronik.tables.unencrypted.enable", Boolean = "false", Any, Low, ClusterWide, public, Acts,
         "Whether tables are written although remote segments are encrypted. Their files never are.";
     "chronik.tables.catalog.url", String = null, Any, Medium, ReadOnly, public, Acts,

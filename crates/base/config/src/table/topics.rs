@@ -21,14 +21,14 @@ keys! { TOPICS, Broker;
         "Default number of replicas of a partition.";
     "delete.records.purgatory.purge.interval.requests", Int = "1", Any, Medium, ReadOnly, public,
         NoMeaning("completed delayed requests are removed at once, so there is nothing to purge"),
-        "Answered DeleteRecords requests that are purged at a time.";
+        "Number of completed DeleteRecords requests between two purges of the delayed requests.";
     "delete.topic.enable", Boolean = "true", Any, High, ReadOnly, public, Acts,
         "Whether topics can be deleted.";
     "fetch.max.bytes", Int = "57671680", Min(1024), Medium, ReadOnly, public, Acts,
         "Most bytes in the answer to a fetch.";
     "fetch.purgatory.purge.interval.requests", Int = "1000", Any, Medium, ReadOnly, public,
         NoMeaning("completed delayed requests are removed at once, so there is nothing to purge"),
-        "Answered fetches that are purged at a time.";
+        "Number of completed fetches between two purges of the delayed requests.";
     "follower.replication.throttled.rate", Long = null, Min(0), Medium, ClusterWide, public, Acts,
         "Bytes per second that this broker fetches for throttled replicas.";
     "kafka.metrics.polling.interval.secs", Int = "10", Min(1), Low, ReadOnly, public, NoMeaning(JMX),
@@ -63,7 +63,7 @@ keys! { TOPICS, Broker;
         "Connections to each broker that replicas are fetched on.";
     "producer.purgatory.purge.interval.requests", Int = "1000", Any, Medium, ReadOnly, public,
         NoMeaning("completed delayed requests are removed at once, so there is nothing to purge"),
-        "Answered produce requests that are purged at a time.";
+        "Number of completed produce requests between two purges of the delayed requests.";
     "quota.window.num", Int = "11", Min(1), Low, ReadOnly, public, Acts,
         "How many samples client quotas remember.";
     "quota.window.size.seconds", Int = "1", Min(1), Low, ReadOnly, public, Acts,

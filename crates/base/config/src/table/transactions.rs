@@ -47,7 +47,7 @@ keys! { TRANSACTIONS, Broker;
         "How long a write of the share coordinator may wait for its replicas.";
     "share.fetch.purgatory.purge.interval.requests", Int = "1000", Any, Medium, ReadOnly, public,
         NoMeaning("completed delayed requests are removed at once, so there is nothing to purge"),
-        "Answered share fetches that are purged at a time.";
+        "Number of completed share fetches between two purges of the delayed requests.";
     "transaction.abort.timed.out.transaction.cleanup.interval.ms", Int = "10000", Min(1), Low, ReadOnly,
         public, Acts,
         "How often transactions are checked for their timeout.";

@@ -102,7 +102,7 @@ fn topics_follow_kafkas_rules() {
         ("cleanup.policy= remote.log.copy.disable=true", ""),
         ("local.retention.ms=5 retention.ms=4", "it is above retention.ms=4"),
         ("local.retention.bytes=-1 retention.bytes=4", "for ever, but retention.bytes is 4"),
-        ("local.retention.ms=5 remote.copy.lag.ms=6", "before that, at local.retention.ms=5"),
+        ("local.retention.ms=5 remote.copy.lag.ms=6", "local retention, local.retention.ms=5"),
         ("local.retention.ms=5 remote.log.copy.disable=true", "must equal retention.ms"),
     ] {
         let text = change("", &format!("{ON} {after}"));

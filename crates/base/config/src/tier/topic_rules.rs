@@ -51,7 +51,7 @@ pub(crate) fn violations(overrides: &dyn Lookup, layers: &Layers<'_>) -> Vec<Con
         found.extend(check_local_retention(total_key, total, local_key, local).err());
         let kept = if local == FOLLOWS_TOTAL { total } else { local };
         if (0..lag).contains(&kept) {
-            let reason = format!("records leave the disk before that, at {local_key}={kept}");
+            let reason = format!("the upload lag must not exceed the local retention, {local_key}={kept}");
             found.push(invalid(lag_key, &lag.to_string(), reason));
         }
         if topic.flag("remote.log.copy.disable") && kept != total {

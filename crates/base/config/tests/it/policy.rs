@@ -125,7 +125,7 @@ fn a_mistake_is_refused_with_its_remedy() {
         let said = refusal(Resource::AllBrokers, rules);
         assert!(said.starts_with(KEY) && said.contains(words), "{rules}: {said}");
     }
-    assert!(refusal(Resource::Broker, "a: replicas=1").ends_with("name no broker"));
+    assert!(refusal(Resource::Broker, "a: replicas=1").ends_with("set it without a broker id"));
 }
 
 #[test]

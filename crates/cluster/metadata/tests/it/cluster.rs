@@ -343,7 +343,7 @@ fn configurations_are_refused_in_kafkas_words() {
         INVALID_CONFIG: retention.ms is no list, so APPEND does not work on it; use SET
         BROKER_ID_NOT_REGISTERED: Node 9 has not registered.
         INVALID_REQUEST: `abc` is not a node id. Give a number, or no name for all brokers.
-        INVALID_REQUEST: only a restart changes node.id: edit the node's file
+        INVALID_REQUEST: node.id cannot be changed while the node runs: edit its configuration file and restart it
         INVALID_CONFIG: Eligible leader replicas are on, so set min.insync.replicas for all brokers or a topic.
         INVALID_CONFIG: Eligible leader replicas are on, so the cluster's min.insync.replicas must keep a value.
         INVALID_REQUEST: The resource name is empty. Only a broker resource may have no name, for the cluster-wide default.

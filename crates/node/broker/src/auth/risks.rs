@@ -43,7 +43,8 @@ fn find(cluster: &Cluster) -> Vec<(String, String)> {
         if has_denied_group && bearer.groups_claim.is_none() {
             add(
                 format!(
-                    "listener {name} reads no groups from tokens, so a group's DENY holds only for declared members"
+                    "listener {name} reads no groups from tokens, so a group's DENY applies only to members added \
+                     with `chronik user join`"
                 ),
                 "set chronik.sasl.oauthbearer.groups.claim.name",
             );

@@ -57,7 +57,7 @@ impl Service for NetworkReport {
         for peer in &report.peers {
             family.sample(&[("peer_role", &peer.role), ("peer", &peer.address)], seconds(peer.round_trip_us));
         }
-        let help = "1 while a window or the link holds back the peer's responses";
+        let help = "1 while a TCP window or the network link limits the throughput from the peer";
         let mut family = Family::new(&mut page, "chronik_peer_limited", help);
         for peer in &report.peers {
             let Some(limit) = peer.limit else { continue };

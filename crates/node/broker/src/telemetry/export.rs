@@ -112,7 +112,7 @@ async fn send(env: &dyn Env, otlp: &OtlpConfig, body: Bytes, is_failing: &mut bo
             (Err(error), false) => {
                 tracing::warn!(%error, "the metrics of clients cannot be sent: check chronik.telemetry.otlp.url");
             }
-            (Ok(()), true) => tracing::info!(url, "the metrics of clients are sent again"),
+            (Ok(()), true) => tracing::info!(url, "the export of client metrics has resumed"),
             _ => {}
         }
         attempts += 1;

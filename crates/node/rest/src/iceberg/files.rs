@@ -109,7 +109,8 @@ async fn authenticate(session: &Session, head: &Parts) -> Result<(Arc<Entry>, Ht
         error(
             403,
             "SignatureDoesNotMatch",
-            "The keys are wrong or have expired, or a clock is. Load the table again.",
+            "The access keys are wrong or have expired, or the client's and the node's clocks differ. Load the \
+             table again.",
         )
     };
     let signature = Signature::of(head).ok_or_else(refused)?;

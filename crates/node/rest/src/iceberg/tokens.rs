@@ -81,8 +81,13 @@ pub(crate) async fn answer(session: &Session, mut head: Parts, body: Incoming) -
         )
     };
     session.client(&head).await.map_err(wrong)?;
-    let unavailable =
-        || refusal(503, "temporarily_unavailable", "This node has no object store, or that fails.");
+    let unavailable = || {
+        refusal(
+            503,
+            "temporarily_unavailable",
+            "This node has no object store, or its object store is unavailable.",
+        )
+    };
     let login = head.headers.get(header::AUTHORIZATION).map_or(&[][..], HeaderValue::as_bytes);
     let token = seal(session.tables().ok_or_else(unavailable)?, login).await.ok_or_else(unavailable)?;
     let fields = [

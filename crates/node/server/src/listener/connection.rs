@@ -56,7 +56,7 @@ pub(crate) enum Ended {
     #[error("stopped in the middle of a large request")]
     Stalled,
     /// The client does not read a response whose records have been deleted since.
-    #[error("did not read records that have been deleted since")]
+    #[error("the client stopped reading a response that keeps a deleted segment open")]
     HoldsDeletedFile,
     /// The connection was idle for `connections.max.idle.ms`, or its client did not log in within [`LOGIN_MAX`].
     #[error("idle for too long")]

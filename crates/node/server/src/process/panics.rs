@@ -34,7 +34,7 @@ pub(crate) fn install_hook() {
         tracing::error!(
             what,
             at,
-            "a bug in the node: its connection is closed, or its task or its state starts again"
+            "a bug in the node: the affected connection is closed, or the affected task or state is restarted"
         );
     }));
 }

@@ -121,7 +121,9 @@ fn leader(mirror: &Mirror, one: &Assigned) -> Result<Leader, CopyError> {
         return Err(CopyError::failure(Remedy::CopyAnew, reason));
     }
     if !one.partition.is_ready_to_mirror(one.epoch) {
-        return Err(CopyError::Retriable("it waits for the followers here".to_owned()));
+        return Err(CopyError::Retriable(
+            "the partition's leader in this cluster is waiting for its followers".to_owned(),
+        ));
     }
     Ok(leader)
 }

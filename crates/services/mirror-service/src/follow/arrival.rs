@@ -170,7 +170,8 @@ impl Mirror {
             None if client == Client::Other => Ok(()),
             None => {
                 tracing::info!(mirror = %self.name, group = %name,
-                    "the source does not answer for a group, which goes on from the offsets that were copied last");
+                    "the source did not return a group's offsets, so the group resumes from the offsets that \
+                     were copied last");
                 groups::write(self, &snapshot, &snapshot.groups[0], &Ends::new(), &trigger).await
             }
         };

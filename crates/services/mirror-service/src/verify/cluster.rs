@@ -129,7 +129,7 @@ impl Verifier<'_> {
                 }
             }
         }
-        self.cannot_know("no source reveals passwords, or users that log in without SCRAM");
+        self.cannot_know("passwords, and users that log in without SCRAM, cannot be read from the source");
         Ok(())
     }
 

@@ -173,7 +173,7 @@ impl Verifier<'_> {
             (Impact::Cutover, "`chronik mirror recover --anew` copies it again if --topic names it")
         } else if here.offsets.is_empty() && !fenced.contains(&*at.topic) {
             // The log no longer shows where the copy has ended.
-            (Impact::Shutdown, "nothing is left of the copy, so nothing shows that it had them")
+            (Impact::Shutdown, "the log here is empty, so it is unknown whether they were ever copied")
         } else {
             (Impact::Nothing, "the topic takes writes here, and has deleted them")
         };

@@ -114,7 +114,8 @@ impl Store {
                 read_manifest(manifest, &bytes).map_err(|_| Fault::Format(manifest))?;
             store.update_needed_from();
         } else if manifest != Offset::NONE {
-            tracing::warn!(%manifest, "a schedule's log was cut while the target was unset, so records may no longer be pending");
+            tracing::warn!(%manifest, "a schedule may have lost pending records: the start of its log was deleted \
+                while chronik.schedule.target was unset");
         }
         store.ingested = store.flushed.until;
         store.steps = checkpoint.steps;

@@ -189,7 +189,8 @@ impl Table {
         while self.head.is_empty() && !self.is_exhausted() {
             let offset = self.offset_of(self.block);
             let Some(block) = Kind::Page.read(log, offset).await? else {
-                tracing::error!(%offset, "a schedule has lost pending records: its log was cut while the target was unset");
+                tracing::error!(%offset, "a schedule has lost pending records: the start of its log was deleted while \
+                    chronik.schedule.target was unset");
                 let start = log.read(offset, 1, false).await?.next;
                 let lost = self
                     .extents

@@ -23,7 +23,8 @@ pub(super) enum Obstacle {
     #[error("the topic is read-only: end its mirror or its restore, or name another topic")]
     ReadOnly,
     #[error(
-        "a dead letter is too large for the topic, even without a copy: raise its max.message.bytes to {bytes} or more"
+        "a dead letter is too large for the topic, even without the record's contents: raise its max.message.bytes to \
+         {bytes} or more"
     )]
     TooLarge { bytes: usize },
     #[error("the topic has fewer replicas in sync than min.insync.replicas: bring its brokers back")]

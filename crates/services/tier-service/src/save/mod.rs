@@ -87,7 +87,8 @@ impl Saver {
                     Err(Error::Missing(_)) => continue,
                     // Skip the damaged object. Leaders and coordinators save everything again when they take over.
                     Err(error @ Error::Damaged { .. }) => {
-                        tracing::warn!(%error, "a saved state is replaced without being read");
+                        tracing::warn!(%error, "the state saved in the bucket for a restore is damaged, and \
+                            will be replaced");
                     }
                     Err(error) => return Err(error),
                 }

@@ -30,9 +30,7 @@ impl Operator {
                     Some(Ok(offset)) => self.was_compacted_at(copy, name, part.parse()?, offset)?,
                     // A blind mirror (one with few rights at its source) cannot fence the source. So if the copy is
                     // empty, the command cannot prove that the source received no further records.
-                    _ if mirror.is_blind && text(&item["text"]).contains("nothing is left of the copy") => {
-                        true
-                    }
+                    _ if mirror.is_blind && text(&item["text"]).contains("the log here is empty") => true,
                     // The records cannot be compared if the copy has since deleted a key with a tombstone.
                     _ => item["verdict"] == "not checked" && text(&item["text"]).contains("tombstones"),
                 },

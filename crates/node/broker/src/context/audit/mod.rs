@@ -43,7 +43,7 @@ const BACKLOG_INTERVAL: Duration = Duration::from_millis(50);
 /// A change was refused, because the audit log has not yet written the client's earlier lines.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "the audit log has not yet taken this user's earlier changes; try again, or check what reads chronik.audit.log"
+    "this user's earlier changes are not yet written to the audit log; try again, or check what reads chronik.audit.log"
 )]
 pub(crate) struct Backlog;
 

@@ -168,7 +168,7 @@ fn write_whole(sink: &mut impl Write, mut line: &[u8]) {
         }
     }
     if has_failed {
-        tracing::info!("the audit log is written again");
+        tracing::info!("writing to the audit log has resumed");
     }
 }
 
@@ -181,7 +181,7 @@ pub(super) fn flush_all(timeout: Duration) {
     let deadline = Instant::now() + timeout;
     let bytes: usize = all().iter().map(|log| log.flush(deadline)).sum();
     if bytes > 0 {
-        tracing::warn!(bytes, "the process ends before the audit log has taken its last lines");
+        tracing::warn!(bytes, "the process is exiting before the last lines of the audit log were written");
     }
 }
 

@@ -156,7 +156,7 @@ impl<'a> Comparison<'a> {
                 Some(_) => "DEPENDENCY_ARRAY_CHANGED",
             };
             let problem = format_args!(
-                "beside {name:.100}, the reader's schema requires properties that the writer's does not"
+                "when {name:.100} is present, the reader's schema requires properties that the writer's does not"
             );
             self.report(kind, problem, "require no more than before");
         }
