@@ -5,7 +5,7 @@
 enabled: true
 # Number of brokers. Change it with `helm upgrade`, not with `kubectl scale`.
 replicas: 3
-# Name of the StatefulSet, and of the Service that clients connect to; empty for the name of the release, or as a dependency for RELEASE-chronik.
+# Name of the StatefulSet, and of the Service that clients connect to. If it is empty, the chart uses the release's name, or RELEASE-chronik when it is a dependency of another chart.
 name: ""
 # Kafka's cluster id; empty derives one from the namespace and the name. It must never change.
 clusterId: ""
@@ -13,7 +13,7 @@ clusterId: ""
 clusterDomain: cluster.local
 # Keys of server.properties. They override those of the chart, and `null` removes one. Secrets must be `${env:NAME}` or `${dir:FOLDER:FILE}`.
 config: {}
-# Keep the pods and their volumes, but run no node in them, so that `chronik cluster recover-quorum` can.
+# Keep the pods and their volumes, but start no node, so that you can run `chronik cluster recover-quorum` in them.
 maintenance: false
 # Labels of everything that the chart creates, including the pods.
 labels: {}
@@ -31,7 +31,7 @@ image:
   pullSecrets: []
 
 controllers:
-  # Number of voters. It can grow, but not shrink. Unless they are separate, they are the first brokers.
+  # Number of voters. It can grow, but not shrink. Unless `controllers.separate` is set, the brokers with the lowest ids are the voters.
   replicas: 3
   # Run the controllers in pods of their own, with ids from 1000. It must never change.
   separate: false
@@ -155,7 +155,7 @@ mirrors: []
 mirrorSecretName: ""
 
 console:
-  # Host names under which browsers reach port 9404, or clients without a login the registry. `kubectl port-forward` needs none.
+  # Host names that browsers use for port 9404, and that clients without a login use for the registry. `kubectl port-forward` needs none.
   hosts: []
   # Networks from which the console and `/logs` may be used, such as that of your ingress controller.
   networks: []
@@ -197,7 +197,7 @@ metrics:
 networkPolicy:
   # Close the ports between nodes to all other pods.
   enabled: true
-  # The peers that may reach the ports for clients, the registry and HTTP; empty for all.
+  # The peers that may reach ports 9092 (Kafka), 8081 (registry) and 9404 (HTTP); empty for all.
   clients: []
 
 serviceAccount:
