@@ -104,7 +104,7 @@ crate::metrics! {
         pub quorum_high_watermark: Gauge = "chronik_quorum_high_watermark",
             "End of the committed metadata, as far as this node knows";
         pub clock_in_doubt: Gauge = "chronik_clock_in_doubt",
-            "Whether this node's clock differs from another's, or waits to be compared";
+            "Whether this node's clock differs from the cluster's, or waits to be compared";
         pub recovery_unconfirmed: Gauge = "chronik_quorum_recovery_unconfirmed",
             "Whether a recovery of the quorum waits for the operator's confirmation";
         pub quorum_waits_for_room: Gauge = "chronik_quorum_waits_for_room",

@@ -34,7 +34,7 @@ pub struct Arguments {
     /// The address is that of a controller listener
     #[arg(long)]
     controller: bool,
-    /// Fail if the node has another id
+    /// Fail unless the node with this id is live and unfenced
     #[arg(long, value_name = "ID")]
     node: Option<i32>,
     /// Time limit

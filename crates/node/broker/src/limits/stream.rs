@@ -27,8 +27,8 @@ pub(crate) struct Stream {
     /// How many requests have arrived, and how many of them have been answered.
     pub(crate) started: usize,
     pub(crate) answered: usize,
-    /// The session, and the last request that has taken effect, without its partitions. `None` while the oldest request
-    /// has taken them out, after an error, and when no request is left.
+    /// The fetch session, and the last request that has taken effect, without its partitions. `None` while the
+    /// handler of the oldest request holds this pair, after an error, and when no request is left.
     pub(crate) latest: Option<Box<(FetchContext, FetchRequest)>>,
     pub(crate) window: Window,
 }

@@ -12,7 +12,7 @@ use super::{Client, Error};
 
 const CREATE_VERSION_MAX: i16 = 7;
 /// From version 6 on, topics are listed in `topics` instead of `topic_names` (KIP-516).
-const DELETE_BY_STATE: i16 = 6;
+const TOPICS_FIELD_VERSION: i16 = 6;
 const PARTITIONS_VERSION_MAX: i16 = 3;
 
 /// A topic to create.
@@ -127,8 +127,8 @@ impl Client {
 
     fn send_deletion(&mut self, names: &[&str]) -> Result<DeleteTopicsResponse, Error> {
         let request = DeleteTopicsRequest { timeout_ms: self.timeout_ms(), ..Default::default() };
-        self.call_any(DELETE_BY_STATE, |version| {
-            if version < DELETE_BY_STATE {
+        self.call_any(TOPICS_FIELD_VERSION, |version| {
+            if version < TOPICS_FIELD_VERSION {
                 return DeleteTopicsRequest {
                     topic_names: names.iter().map(|name| (*name).into()).collect(),
                     ..request

@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_end_with_newline_carriage_return_or_the_input() {
+    fn a_line_ends_at_lf_or_crlf_or_the_end_of_the_input() {
         let mut lines = Lines::new(Box::new(&b"a\r\n\nb"[..]));
         assert_eq!(lines.next().unwrap(), Some((1, &b"a"[..])));
         assert!(!lines.may_wait());

@@ -240,7 +240,7 @@ impl Appends {
             forwarded.push(one.forwarder.send(context.client.number(), self.timeout));
         }
         if self.acks == 0 {
-            return Started::Done(silent(&response));
+            return Started::Done(reply_for_acks_0(&response));
         }
         if self.awaited.commits.is_empty() && places.is_empty() {
             return match std::mem::take(&mut self.awaited.unacknowledged) {
@@ -329,7 +329,7 @@ impl Append<'_> {
             }
             Stage::Valid(partition, batch, verified) => (partition, batch, verified),
             Stage::Refused(failure) => return Err(failure),
-            Stage::Long(..) => unreachable!("it was finished, or nobody is there to be answered"),
+            Stage::Long(..) => unreachable!("`finish_long` validates or refuses every long batch first"),
         };
         let sent = Some(Sent { at: self.elapsed, predecessor_error, may_be_fenced: self.may_be_fenced });
         let options = AppendOptions { verified, sent, ..AppendOptions::of_client(self.all) };
@@ -430,7 +430,8 @@ fn conclude(answer: &mut PartitionProduceResponse, outcome: ErrorCode) {
     }
 }
 
-fn silent(response: &ProduceResponse) -> Reply {
+/// With `acks=0` the broker sends no response. It closes the connection if a partition has failed.
+fn reply_for_acks_0(response: &ProduceResponse) -> Reply {
     let mut partitions = response.responses.iter().flat_map(|topic| &topic.partition_responses);
     match partitions.find(|partition| partition.error_code != ErrorCode::None) {
         None => Reply::Silent,
