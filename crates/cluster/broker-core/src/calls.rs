@@ -72,7 +72,7 @@ impl Handlers {
         assert!(self.0.insert(C::ROW.name, handler).is_none(), "{} has one handler", C::ROW.name);
     }
 
-    /// Registers a handler for each call in `others` that only returns `refusal`.
+    /// Answers every call that has a handler in `others` with `refusal` instead.
     pub(crate) fn refuse(&mut self, others: Handlers, refusal: &Refusal) {
         for name in others.0.into_keys() {
             let refusal = refusal.clone();

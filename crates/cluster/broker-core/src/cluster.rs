@@ -81,8 +81,9 @@ pub(crate) struct Registration {
     /// The time, in ms of [`Env::elapsed`], before which the controller cannot have fenced this broker for missing
     /// heartbeats.
     unfenced_until: AtomicU64,
-    /// The committed metadata end offset when an overdue heartbeat was last accepted. Until the metadata is loaded up
-    /// to this offset, the broker may have been fenced without knowing.
+    /// The committed metadata end offset in the last heartbeat response that came while the heartbeat was overdue, or
+    /// while [`Cluster::is_returning`] was true. Until the metadata is loaded up to this offset, the broker may have
+    /// been fenced without knowing.
     fenced_before: AtomicI64,
     /// The time, in ms of [`Env::elapsed`], until which [`Cluster::is_returning`] is true.
     returning_until: AtomicU64,
@@ -157,15 +158,15 @@ impl Cluster {
     }
 
     /// Whether this broker lists the object store when an operator reviews a quorum recovery. That is the job of the
-    /// active broker with the lowest id among those that have an object store.
+    /// active broker with the lowest id among those that have an object store. Also true if there is no such broker.
     pub fn reviews_bucket(&self) -> bool {
         let image = self.image();
         let able = image.state.brokers().filter(|it| it.is_active() && has_tier_feature(&it.features));
         able.map(|broker| broker.id).min().is_none_or(|first| first == self.node_id())
     }
 
-    /// Waits until this node's clock has been checked against the cluster's. Call this before work that stores
-    /// timestamps.
+    /// Waits until this node's clock has been checked against the cluster's, the controller turns out to make no such
+    /// check, or the wait has timed out. Call this before work that stores timestamps.
     pub async fn clock_trusted(&self) {
         while !self.clocks.is_trusted(&*self.env) {
             self.env.sleep(Duration::from_millis(self.options.heartbeat_interval_ms) / 4).await;
@@ -453,7 +454,7 @@ impl Cluster {
         self.registration.unfenced_until.store(0, Ordering::Release);
     }
 
-    /// Whether no controller has accepted a heartbeat for `broker.session.timeout.ms`.
+    /// Whether no controller has answered a heartbeat as unfenced for `broker.session.timeout.ms`.
     pub(crate) fn has_session_expired(&self) -> bool {
         self.env.elapsed().as_millis() as u64 >= self.registration.session_end.load(Ordering::Acquire)
     }
@@ -475,7 +476,8 @@ impl Cluster {
 
     /// Whether the heartbeat after the last accepted one should have been answered by `now`.
     pub(crate) fn is_heartbeat_late(&self, now: Duration) -> bool {
-        // A heartbeat is sent every tick, and is overdue after four.
+        // A heartbeat is sent every tick. The next response is overdue four ticks after the last accepted heartbeat was
+        // sent, and late 2.25 ticks before that.
         let margin = self.failure_timeout().map_or(Duration::ZERO, |timeout| tick_interval(timeout) * 9 / 4);
         (now + margin).as_millis() as u64 >= self.registration.unfenced_until.load(Ordering::Acquire)
     }

@@ -237,7 +237,8 @@ impl<N, M> Scheduler<N, M> {
                 }
                 let waits =
                     if lane == Lane::Long { &mut entry.waits.long } else { &mut entry.waits.ordinary };
-                // If a job of this replica is running, `finish` queues the replica again.
+                // If a job of this replica is running, drop this queue entry. `finish` queues the replica again if it
+                // is due by then, or if that job's `Wish` asks for it.
                 if std::mem::take(waits)
                     && let Some(memory) = entry.memory.take()
                 {

@@ -148,7 +148,7 @@ impl<S: CoordinatorState, T, R> Ledger<S, T, R> {
         self.epoch
     }
 
-    /// Returns the log end offset once all decisions are appended.
+    /// Returns the offset at which the log will end when all decisions so far are appended.
     pub fn end(&self) -> Offset {
         self.end
     }

@@ -79,8 +79,9 @@ pub trait View {
     /// A configuration key of the group itself (`consumer.session.timeout.ms`, ...), if it is set.
     fn group_config(&self, group: &str, key: &str) -> Option<Name>;
 
-    /// Returns the most list entries that one request may have, or one group may subscribe to. That is enough to name
-    /// every topic and partition, so that work under a shard's lock grows only with the cluster.
+    /// Returns the most list entries that one request may have, and the most topics that one group may subscribe to.
+    /// The limit bounds the work under a shard's lock by the cluster's size, but is enough to name every topic and
+    /// partition.
     fn entries_max(&self) -> usize {
         2 * self.partition_count() + ENTRIES_SPARE
     }

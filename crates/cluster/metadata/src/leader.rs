@@ -17,7 +17,8 @@ use chronik_types::{LeaderEpoch, Millis, Offset};
 
 use crate::machine::{Decision, DecisionContext, Machine};
 
-/// The changes of one decision. They enter the log as one atomic batch, unless they are independent of each other.
+/// The changes of one decision. They enter the log as one atomic batch. Only a large number of changes that are all
+/// independent of each other may be split into several batches.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Batch<C> {
     /// The offset of the first change. If the batch cannot be appended at this offset, the [`Leader`] must be dropped.
@@ -72,7 +73,7 @@ impl<M: Machine, T> Leader<M, T> {
         &mut self.machine
     }
 
-    /// Returns the number of callers that are waiting for a reply.
+    /// Returns the number of parked replies. The caller of an unfinished command is not counted.
     pub fn parked(&self) -> usize {
         self.parked.len()
     }

@@ -42,7 +42,8 @@ pub enum Action {
     /// Begins to mirror the surveyed topics that match the mirror's patterns. The controller matches them again,
     /// because `chronik mirror stop` may have removed a pattern since the survey.
     StartMatching(Survey),
-    /// Replaces the copy with this id by an empty one, which keeps the settings that do not follow the source.
+    /// Deletes the copy that has this id, and creates an empty one. The settings that do not follow the source are
+    /// kept.
     Replace { topic: String, id: chronik_types::TopicId, survey: Survey },
     /// Gives mirrored topics the source's settings and partitions, and raises their leader epochs if they are too low.
     Follow(Vec<SourceTopic>),
@@ -100,7 +101,7 @@ impl From<&Acl> for SourceAcl {
     }
 }
 
-/// Returns the first half of the id of each ACL that a mirror creates: the FNV-1a hash of its name.
+/// Returns the first half of the id of each ACL that a mirror creates: the FNV-1a hash of the mirror's name.
 pub(crate) fn acl_id_prefix(mirror: &str) -> u64 {
     mirror
         .bytes()

@@ -65,7 +65,8 @@ impl Obstacles {
         self.quorum = Some(format!("the quorum would lose its majority: {cure}"));
     }
 
-    /// Adds an obstacle if the partition would be left with fewer than `min_isr` in-sync replicas, or with none.
+    /// Adds an obstacle if the node has a replica of the partition, and too few other replicas are in sync: fewer than
+    /// `min_isr` (capped at the number of replicas), or none.
     pub fn check_partition(
         &mut self,
         replicas: &[i32],

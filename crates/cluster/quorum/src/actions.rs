@@ -109,8 +109,8 @@ impl Quorum {
         }))
     }
 
-    /// Writes the snapshot chunk of a `WriteSnapshot` action. Fails only if the disk is full, in which case the write
-    /// can be retried. Any other error halts the node.
+    /// Writes the snapshot chunk of a `WriteSnapshot` action. Fails only for lack of disk space, file descriptors or
+    /// memory, in which case the write can be retried. Any other error halts the node.
     fn write_snapshot_chunk(&self, state: &MemberState, action: &Action) -> Result<(), LogError> {
         let Action::WriteSnapshot { id, position, bytes } = action else { return Ok(()) };
         match state.store.write_chunk(*id, *position, bytes) {
@@ -125,7 +125,8 @@ impl Quorum {
     fn execute_one(&self, state: &mut MemberState, action: Action) {
         assert!(!state.is_persisting, "no action is carried out before the epoch and the vote are durable");
         match action {
-            // Nothing to do: the write has already happened.
+            // Reached only with the planted bug `SkipPersist`. Otherwise the job from `begin_persist` carries out this
+            // action.
             Action::Persist { .. } => {}
             Action::WriteSnapshot { id, position, bytes } => Self::decode_chunk(state, id, position, &bytes),
             Action::Append(batch) => self.append(state, batch),

@@ -39,8 +39,9 @@ impl Quorum {
         self.append_pending(state);
     }
 
-    /// Appends the queued batches. Raft's appends cannot be refused, so on a full disk they stay queued and this node
-    /// hands leadership to another voter, if there is one. Any other error halts the node.
+    /// Appends the queued batches. Raft's appends cannot be refused, so for lack of disk space, file descriptors or
+    /// memory they stay queued, and this node hands leadership to another voter, if there is one. Any other error halts
+    /// the node.
     pub(super) fn append_pending(&self, state: &mut MemberState) {
         while let Some(bytes) = state.unappended.front() {
             let verified = verify(bytes.clone()).ok().flatten();

@@ -84,8 +84,8 @@ impl Backlog {
     }
 
     /// Returns how many records may be uncommitted when the next step is decided. A controlled shutdown commits each
-    /// step before it decides the next. Its partitions remain available until their leadership moves, but are
-    /// unavailable while the brokers disagree about the leader, so that time must be short.
+    /// step before it decides the next. The broker's partitions are unavailable only while the brokers disagree about
+    /// their leader, and waiting for each commit keeps that period short.
     pub(super) fn uncommitted_max(&self) -> i64 {
         match self.unfinished {
             Some(Subject::Heartbeat { want_shut_down: true, .. }) => 0,

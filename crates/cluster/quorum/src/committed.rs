@@ -19,7 +19,8 @@ use super::batches::{corrupt, for_each_record, for_each_run, read_batches};
 use super::warnings::Warnings;
 use super::{MemberState, Quorum, features};
 
-/// How much of the log is applied or converted for the change feed at a time, if its batches are smaller.
+/// How many bytes of the log are read at a time, to be applied or converted for the change feed. A larger batch is read
+/// whole.
 const PIECE_BYTES: usize = 256 << 10;
 /// Applying more records than this takes milliseconds, so the thread's other tasks are moved elsewhere first.
 const CHEAP_RECORDS_MAX: i64 = 1000;
@@ -78,7 +79,8 @@ impl Quorum {
         Self::deliver(state);
         Self::share_memory(state);
         if state.raft.is_leader() {
-            // If raft is no longer leader, it resigned right after this commit and `Resigned` is the next action.
+            // The check is needed because raft may have resigned right after this commit, with the `Resigned` action
+            // still queued.
             self.activate_controller(state);
             self.create_meta_topic(state);
         }
@@ -190,7 +192,7 @@ fn feed_json(change: Change) -> String {
     format!(r#"{{"type":"{kind}","version":{version},"omittedBytes":{}}}"#, json.len())
 }
 
-/// Logs the assignment of `__meta` when the topic is created, in the wording that the runbook expects.
+/// Logs the assignment of `__meta` when the topic is created, in the wording of docs/reference/metadata-log.md.
 fn log_meta_assignment(published: &Published) {
     let image = &published.image.state;
     let Some(topic) = image.topic_named(META_TOPIC) else { return };
@@ -201,7 +203,7 @@ fn log_meta_assignment(published: &Published) {
     }
 }
 
-/// Formats a partition's assignment in the wording that the runbook expects.
+/// Formats a partition's assignment for the log lines that docs/reference/metadata-log.md lists.
 pub(super) fn format_assignment(partition: &Partition) -> String {
     let list = |nodes: &[NodeId]| {
         let nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();

@@ -43,7 +43,8 @@ const REPORTS_POLL: Duration = Duration::from_millis(20);
 /// Configuration of the active controller.
 pub struct ControllerOptions {
     pub cluster: ClusterOptions,
-    /// Whether the voters are brokers too, so that a new cluster waits for them.
+    /// Whether this node is a broker too. If so, all voters are assumed to be brokers, and a new cluster waits for them
+    /// before it creates `__meta`.
     pub is_combined: bool,
     /// Whether to create the change feed topic `__meta` in a new cluster.
     pub feeds_changes: bool,
@@ -104,7 +105,7 @@ impl ActiveController {
     }
 
     /// Records that a broker is waiting for the reply to a heartbeat that is not decided yet. The broker sends no other
-    /// heartbeat meanwhile, so that time must not count toward its failure timeout.
+    /// heartbeat meanwhile, so the wait must not count toward its failure timeout.
     pub(super) fn owe_reply(&mut self, id: NodeId, epoch: BrokerEpoch, failure_timeout: Option<Duration>) {
         if self.state().broker(id).is_some_and(|broker| broker.epoch == epoch) {
             self.silences.heard(id, epoch, failure_timeout, Offset(i64::MAX));
@@ -282,7 +283,8 @@ impl Quorum {
         });
     }
 
-    /// Gives the internal topics their fixed settings, and the replication factor that the number of brokers calls for.
+    /// Gives the internal topics the pinned and initial settings that they lack, and the replication factor that the
+    /// number of brokers calls for.
     fn maintain_internal_topics(&self, state: &mut MemberState) {
         let Some(controlling) = &state.controlling else { return };
         let command = MaintainInternalTopics { is_broker: state.controller_options.is_combined };

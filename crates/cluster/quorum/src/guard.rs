@@ -44,8 +44,8 @@ impl MemberState {
 }
 
 impl Quorum {
-    /// Passes a response to raft. If it comes from a recovered quorum, and this node has been part of a working quorum
-    /// since it started, raft is told instead that the request failed.
+    /// Passes a response to raft. If the response comes from a recovered quorum, and this node has been part of a
+    /// working quorum at any time since its process started, raft is told instead that the request failed.
     pub(super) fn handle_response(&self, id: RequestId, response: RaftResponse) {
         let mut state = self.lock();
         match response.epoch().filter(|epoch| is_recovered_since(state.raft.epoch(), *epoch)) {

@@ -41,8 +41,8 @@ pub struct History {
     elections: Vec<Election>,
     /// The log is committed at least up to here.
     pub(crate) committed: Offset,
-    /// Whether the node has been part of a working quorum since it started. If so, it refuses to join a recovered
-    /// quorum.
+    /// Whether the node has been part of a working quorum at any time since its process started. If so, it refuses to
+    /// join a recovered quorum.
     pub(crate) is_in_use: bool,
 }
 
@@ -219,7 +219,8 @@ fn are_different<T: PartialEq>(one: Option<T>, other: Option<T>) -> bool {
     one.zip(other).is_some_and(|(one, other)| one != other)
 }
 
-/// Records that the log is committed and durable up to `end`. It is not synced, so a power failure may understate it.
+/// Records that the log is committed and durable up to `end`. The bounds file is not synced, so after a power failure
+/// it may hold a lower offset.
 pub(crate) fn note_committed(bounds: &LogBounds, end: Offset) {
     bounds.note(TopicId::METADATA, COMMITTED_SLOT, Bounds { start: Offset::ZERO, end });
 }

@@ -109,7 +109,8 @@ pub struct Quorum {
     /// The cluster's clocks, from which the controller takes the timestamps of its decisions.
     pub clocks: Arc<Clocks>,
     image: ArcSwap<MetadataImage>,
-    /// Notified when raft's role or leader changes, or this node becomes the active controller.
+    /// Notified when raft's role or leader changes, the connection to the leader is reset, or this node becomes the
+    /// active controller.
     leaders: Changes,
     /// Notified for every new image.
     images: Changes,
@@ -134,7 +135,8 @@ struct MemberState {
     dirty: bool,
     /// Batches that raft has appended but that do not fit on the disk yet, in order.
     unappended: VecDeque<Bytes>,
-    /// Raft's pending actions. The first is `None` while it runs; it may also be waiting for disk space.
+    /// Raft's pending actions. The first entry is `None` while its action runs. An action that waits for disk space or
+    /// for the write of `quorum-state` stays at the front.
     actions: VecDeque<Option<Action>>,
     room: Room,
     /// The contents of `quorum-state` on disk.

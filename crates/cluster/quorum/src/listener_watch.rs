@@ -4,7 +4,8 @@
 //! may lead to a firewall or to another process. Every voter therefore keeps a connection to each broker open. A
 //! listener counts as [`Listener::Closed`] only if the broker's host has just closed that connection gracefully, and
 //! the next connection is refused. A reset does not count, since firewalls send those too. A listener without TLS must
-//! also have confirmed the cluster id and the node id. `liveness.rs` decides whether to fence the broker.
+//! also have confirmed the cluster id and the node id, if its ApiVersions supports that. `liveness.rs` decides whether
+//! to fence the broker.
 
 use std::future::{Future, poll_fn};
 use std::sync::Arc;
@@ -221,7 +222,7 @@ mod tests {
 
     use super::*;
 
-    /// A connection that ends when it has been waited on so many times.
+    /// A connection that stays pending for the given number of polls, and then ends with the given hangup.
     struct EndsAfter(u32, Hangup);
 
     impl Link for EndsAfter {

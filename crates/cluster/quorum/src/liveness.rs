@@ -1,9 +1,10 @@
 //! Broker liveness, as tracked by the active controller.
 //!
-//! A broker is fenced when its session times out ([`chronik_metadata::cluster::Sessions`]), or at once when its process
-//! is known to be dead. That takes two signs at the same time: the broker has no connection for its heartbeats, and its
-//! listener has closed (`listener_watch.rs`). In both cases the controller first holds a *roll call*, to learn whether
-//! other brokers have failed too. Live brokers answer it with their next heartbeat or fetch of the metadata log.
+//! A broker is fenced when its session times out ([`chronik_metadata::cluster::Sessions`]), or sooner if it falls
+//! silent (`silence.rs`) or its process is known to be dead. A process counts as dead if two signs coincide: the broker
+//! has no connection for its heartbeats, and its listener has closed (`listener_watch.rs`). Before it fences, the
+//! controller holds a *roll call*, to learn whether other brokers have failed too. Live brokers answer it with their
+//! next heartbeat or fetch of the metadata log.
 
 use std::time::Duration;
 

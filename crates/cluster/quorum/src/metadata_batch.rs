@@ -33,8 +33,9 @@ pub fn changes(timestamp: Millis, changes: &[Change]) -> BatchBuilder {
     builder
 }
 
-/// Builds the batches of a decision. There is only one, unless the decision has many independent changes, so that any
-/// prefix of them is a valid outcome. Adjacent changes to the same partition stay in one batch.
+/// Builds the batches of a decision. A decision is one atomic batch, unless it has more than `STEP_PARTITIONS` changes
+/// and all are independent of each other. It may then be split, because any prefix of its changes is a valid outcome.
+/// Adjacent changes to the same partition stay in one batch.
 pub(crate) fn divided(timestamp: Millis, changes: &[Change]) -> Vec<BatchBuilder> {
     let is_independent = |change: &Change| {
         matches!(

@@ -19,7 +19,7 @@ use super::messages::{Answering, Inbound, Sender, Served, ask};
 use super::store::SnapshotChunk;
 use super::{MemberState, Quorum};
 
-/// How long a leader may hold a Fetch, in addition to the request timeout.
+/// The time added to the timeout of every request, because a leader may hold a Fetch for this long.
 const HOLD: Duration = Duration::from_millis(500);
 
 /// Holds raft's response to an inbound request until the connection picks it up.

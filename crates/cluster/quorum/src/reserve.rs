@@ -1,4 +1,4 @@
-//! Disk space reserved for the quorum, as a few preallocated files in the metadata log's directory.
+//! Disk space reserved for the quorum, as a few preallocated files in the log directory that holds the metadata log.
 //!
 //! A vote, a new epoch or a topic deletion must be written even when the disk is out of space or inodes, so the files
 //! are deleted one at a time as needed. They are recreated once there is space again.

@@ -3,9 +3,9 @@
 //! Log appends wait in `MemberState::unappended`, and leadership is handed to another voter. A new epoch, vote or
 //! snapshot chunk that cannot be written waits at the head of `MemberState::actions` and blocks all later actions, so
 //! no message that depends on it is sent before it is durable. To its peers the node just looks slow. Raft still
-//! receives messages and so knows the leader, but its timer is not set again and it gets no
-//! [`chronik_raft::Event::Durable`] (which refers to raft's view of the log, while a truncation may be queued). A crash
-//! loses only state that no other node has seen.
+//! receives messages and so knows the leader, but its timer is not set again. Raft also gets no
+//! [`chronik_raft::Event::Durable`], because a truncation may be queued, and the durable offset would then cover
+//! records that raft has already discarded. A crash loses only state that no other node has seen.
 //!
 //! Invariant: a node that waits for disk space makes no controller decisions. A deposed leader gets `Resigned` before
 //! the new epoch is written, and a new leader becomes active only after that write.

@@ -24,8 +24,9 @@ impl ActiveController {
         match command {
             Command::RegisterBroker(command) => {
                 let id = command.id;
-                // A session counts only if this controller has had a heartbeat on it. After a full cluster restart
-                // every broker is a new incarnation and should not wait for its predecessor's session to expire.
+                // The old session does not count if its process may be dead and the new one has taken over a log
+                // directory or an address from it. After a full cluster restart every broker is a new incarnation, and
+                // should not wait for its predecessor's session to expire.
                 command.session_is_valid = self.state().broker(id).is_some_and(|known| {
                     self.sessions.is_valid(id, known.epoch, now)
                         && !(self.may_be_dead(id, known.epoch) && succeeds(command, known))
@@ -140,7 +141,7 @@ impl Quorum {
         } else if let Some(submitted) = controlling.backlog.waiting.pop_front() {
             self.decide(state, submitted);
         }
-        // Fence expired brokers between steps and commands, so that fencing does not wait for the whole queue.
+        // Fence expired brokers between commands, so that fencing does not wait for the whole queue.
         self.fence_expired(state);
     }
 

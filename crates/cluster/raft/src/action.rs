@@ -60,8 +60,8 @@ pub enum Action {
         /// The offset of the epoch's leader-change record, appended right after this action.
         start_offset: Offset,
     },
-    /// This node is no longer the leader: drop the `Leader` value. Precedes the action that announces its next role, if
-    /// any.
+    /// This node is no longer the leader, so the shell must drop the active controller. Precedes the action that
+    /// announces the node's next role, if any.
     Resigned {
         /// The epoch it led in.
         epoch: LeaderEpoch,
@@ -103,8 +103,9 @@ pub enum Action {
         /// A description of the problem.
         what: &'static str,
     },
-    /// This node's damaged log has caught up and again holds everything that it may have acknowledged
-    /// ([`Boot::has_lost_log`](crate::Boot::has_lost_log)). The node votes again from now on, also after a restart.
+    /// This node's damaged log ([`Boot::has_lost_log`](crate::Boot::has_lost_log)) again holds everything that the node
+    /// may have acknowledged, or a quorum recovery has made the loss irrelevant. The node votes again from now on, also
+    /// after a restart.
     LogRestored,
     /// Store a chunk of a snapshot that is being fetched. Position 0 starts a new file.
     WriteSnapshot {

@@ -15,9 +15,9 @@ pub struct Boot {
     pub quorum_state: Option<QuorumState>,
     /// The metadata log.
     pub log: LogState,
-    /// Whether the log has lost durable data, so that it may lack records that this node acknowledged. The node starts
-    /// no election and, except in a static quorum of two, does not vote until it has caught up
-    /// ([`Action::LogRestored`](crate::Action::LogRestored)).
+    /// Whether the log has lost durable data, so that it may lack records that this node acknowledged. Until it has
+    /// caught up ([`Action::LogRestored`](crate::Action::LogRestored)), the node starts no election, and votes only in
+    /// a static quorum of two or in the first election after a quorum recovery.
     pub has_lost_log: bool,
 }
 
@@ -60,9 +60,8 @@ pub enum Event {
     SendFailed {
         /// The id of the failed request.
         id: RequestId,
-        /// Whether the peer's host answered that no process listens (connection refused or reset), as it does
-        /// when a process was killed. A follower that learns this about its leader does not wait for the
-        /// whole fetch timeout.
+        /// Whether the peer's host refused, reset or closed the connection, as it does when a process was killed. A
+        /// follower that learns this about its leader does not wait for the whole fetch timeout.
         gone: bool,
     },
     /// The shell considers the leader failed because it has been unresponsive, although the fetch timeout has not

@@ -20,9 +20,10 @@
 //! versions. A follower's AddRaftVoter must be version 1 with `AckWhenCommitted` false, since the commit needs the
 //! Fetch that would queue behind it.
 //!
-//! These differences from Kafka's `KafkaRaftClient` affect only liveness: a voter starts elections until its removal is
-//! committed; when the leader's process is gone or it has resigned, followers wait [`RaftOptions::leader_gone_timeout`]
-//! instead of the fetch timeout; and the retry backoff for an unresponsive peer doubles.
+//! These differences from Kafka's `KafkaRaftClient` affect only liveness: a removed voter may still start elections
+//! until it knows that its removal is committed; when the leader's process is gone or the leader has resigned,
+//! followers wait [`RaftOptions::leader_gone_timeout`] instead of the fetch timeout; and the retry backoff for an
+//! unresponsive peer doubles.
 
 mod action;
 mod describe;

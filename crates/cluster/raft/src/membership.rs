@@ -25,8 +25,8 @@ fn refusal<T>(error: ErrorCode, message: impl Into<String>) -> Result<T, Refusal
 }
 
 impl Raft {
-    /// Checks the preconditions of any voter change: this node leads, no other change is in progress, and the voter set
-    /// is committed.
+    /// Checks the preconditions of any voter change: this node leads and has committed a record in its own epoch, no
+    /// other change is in progress, and the latest voter set is committed.
     fn check_change(&self) -> Result<(), Refusal> {
         if let Err(error) = self.check_leads_in(self.state.epoch) {
             return refusal(error, "this node does not lead the quorum");

@@ -70,9 +70,10 @@ impl Raft {
     }
 
     /// Whether this node may start an election. It must be a voter, and must not be stopping, installing a snapshot or
-    /// recovering a lost log. A removed voter also qualifies until it knows that its removal is committed, because it
-    /// may be the only node with the record that the remaining voters need (Ongaro's thesis, 4.2.2). Kafka's
-    /// controllers do not start an election in that case, so two of them can wait for each other forever.
+    /// recovering a lost log. After a quorum recovery, its log must continue the recovered snapshot. A removed voter
+    /// also qualifies until it knows that its removal is committed, because it may be the only node with the record
+    /// that the remaining voters need (Ongaro's thesis, 4.2.2). Kafka's controllers do not start an election in that
+    /// case, so two of them can wait for each other forever.
     fn may_start_election(&self) -> bool {
         let may_vote = self.options.can_vote && !self.stopping && self.installing.is_none();
         let may_vote = may_vote && self.next_epoch().is_some() && !self.has_lost_log;

@@ -186,7 +186,8 @@ impl Raft {
     /// Puts a batch into the log, if this node leads in `epoch`.
     ///
     /// # Errors
-    /// `NotLeader` if it does not: the caller's `Leader` value is out of date and about to be dropped.
+    /// `NotLeader` if this node does not lead in `epoch`. The active controller that proposed the batch is then out of
+    /// date and about to be dropped.
     pub fn propose(
         &mut self,
         now: Duration,

@@ -45,7 +45,8 @@ impl RoleState {
         }
     }
 
-    /// Returns when the next election or pre-vote starts, or when the current one times out.
+    /// Returns when an unattached node starts its pre-vote, or when the current election or pre-vote times out. Returns
+    /// `None` in the other roles, even for a follower.
     pub(crate) fn election_deadline(&self) -> Option<Duration> {
         match self {
             RoleState::Unattached { deadline } => Some(*deadline),
@@ -111,7 +112,7 @@ pub(crate) struct Progress {
     pub(crate) end: Option<Offset>,
     pub(crate) last_fetch: Option<Duration>,
     pub(crate) last_caught_up: Option<Duration>,
-    /// Our log end at its last fetch.
+    /// The leader's log end offset at the time of the replica's last fetch.
     pub(crate) end_at_last_fetch: Offset,
     /// The high watermark that the replica knew as of its last fetch.
     pub(crate) known: Offset,

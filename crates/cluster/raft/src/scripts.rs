@@ -1,7 +1,7 @@
 //! Scripted tests: each feeds events to a node and compares the transcript of its actions. They are the shortest
 //! description of the state machine's behavior.
 //!
-//! Timer actions are left out of the transcripts unless they matter.
+//! Timer actions are left out of the transcripts.
 
 mod asking_again;
 mod describing;

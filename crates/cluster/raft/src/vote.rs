@@ -1,10 +1,11 @@
 //! Vote (52): elections and pre-votes (KIP-595, KIP-853, KIP-996).
 //!
 //! A node votes for at most one candidate per epoch, only while no leader is known, and only if the candidate's log is
-//! not behind its own (a node that lost its log votes only in a static quorum of two, without comparing logs). A
-//! pre-vote is not binding, and is granted only by nodes that do not hear from a leader. Replicas outside the local
-//! voter set get votes too, since the local set may be out of date. If two voters start pre-votes at the same time, the
-//! one with the higher id waits for a while, so that they do not split the vote.
+//! not behind its own. A node that lost its log votes only for the other voter of a static quorum of two (without
+//! comparing logs), or for a candidate whose log is just the snapshot of a quorum recovery. A pre-vote is not binding,
+//! and is granted only by nodes that do not hear from a leader. Replicas outside the local voter set get votes too,
+//! since the local set may be out of date. If two voters start pre-votes at the same time, the one with the higher id
+//! waits for a while, so that they do not split the vote.
 
 use std::time::Duration;
 
@@ -165,7 +166,8 @@ impl Raft {
         pre_vote: bool,
         response: VoteResponse,
     ) {
-        // Count a voter that does not support pre-votes as granting, since it would take part in any election.
+        // A voter that does not support pre-votes cannot be asked in advance. Count it as granting, so that it cannot
+        // block the election.
         let too_old = pre_vote && response.error == ErrorCode::UnsupportedVersion;
         let hint = response.hint;
         if !too_old {

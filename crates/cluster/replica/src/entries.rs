@@ -1,8 +1,9 @@
 //! The content of one log directory's checkpoint files, in memory.
 //!
 //! Entries are updated as logs change, so writing a file locks no partition, and a file that has not changed is not
-//! written. A log keeps its entry while it is closed, until it is deleted. An offset of 0 is left out, because that is
-//! what a missing entry means. Only the start of a tiered log is always listed, as in Kafka.
+//! written. A log keeps its entry while it is closed, until it is deleted. A recovery point, log start offset or high
+//! watermark of 0 is left out, because that is what a missing entry means. The start of a tiered log is listed even at
+//! 0, as in Kafka.
 
 use chronik_log::{CheckpointFile, CheckpointText};
 use chronik_types::{Offset, PartitionMap, TopicPartition};

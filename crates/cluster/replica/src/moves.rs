@@ -4,7 +4,7 @@
 //! adds it to the destination's checkpoint files, so that a crash right after the switch needs no long recovery. The
 //! switch to the new directory copies the last bytes and renames two folders.
 //!
-//! A move never harms its log: whatever fails, the log stays where it is. It does not fill the destination either.
+//! A move never harms its log: whatever fails, the log stays where it is. Nor does a move fill the destination's disk.
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -65,7 +65,7 @@ impl Partitions {
         self.open.read().by_slot.len()
     }
 
-    /// Whether a partition is in `dir`. Takes no partition's lock, and stops at the first one.
+    /// Whether any partition is in `dir`. Takes no partition's lock, and stops at the first match.
     pub fn has_any_in(&self, dir: &Arc<DataDir>) -> bool {
         self.open.read().by_slot.iter().any(|(_, partition)| partition.is_in(dir))
     }
@@ -123,7 +123,7 @@ impl Partitions {
         self.shared.load.reset(is_enabled);
     }
 
-    /// Whether a partition may be marked for `work`.
+    /// Whether any slot is marked for `work`. The mark may be left over from a removed partition.
     pub fn has_marked(&self, work: Work) -> bool {
         self.shared.schedule.lock().has_marked(work)
     }

@@ -149,8 +149,8 @@ impl Schedule {
         self.blocks[work as usize].iter().any(|block| block.marked != 0)
     }
 
-    /// Sets a deadline, unless the slot has an earlier one: of two visits that overlap, the one that saw the older state
-    /// may finish last.
+    /// Sets a deadline, unless the slot has an earlier one: of two visits that overlap, the one that saw the older
+    /// state may finish last.
     pub(crate) fn set_deadline(&mut self, work: Work, slot: u32, at: Millis) {
         let block = self.block(work as usize, slot);
         let empty = || Box::new(Deadlines { set: 0, earliest: at, at: [at; BLOCK as usize] });

@@ -18,7 +18,7 @@ use parking_lot::{Mutex, MutexGuard};
 pub(crate) enum Queue {
     /// Logs that share one sync of the journal.
     Journal,
-    /// Logs that sync their own files, and new leaders, whose files must be created first.
+    /// Logs that sync their own files, and leaders' logs that have no files yet, since those must be created first.
     Files,
 }
 
@@ -43,7 +43,8 @@ pub(crate) trait Owner: Send + Sync {
 #[derive(Default)]
 pub(crate) struct SyncRounds {
     waiting: Mutex<Waiting>,
-    /// Counts the requests for a sync, also of logs that are queued already.
+    /// Counts the sync requests of logs with at least `ARRIVAL_BYTES_MIN` unsynced bytes, even if the log is queued
+    /// already. Only the counter of [`Queue::Files`] is used.
     pub(crate) arrivals: AtomicU64,
 }
 

@@ -25,8 +25,8 @@ struct Truncating<'a> {
     result: &'a mut Result<(), LogError>,
 }
 
-/// Truncates each partition's log, unless its role has changed, and returns a result for each. Errors have been
-/// reported to the log's directory. No partition may appear twice. Blocks.
+/// Truncates each partition's log, unless its role has changed or the deletion is not permitted, and returns a result
+/// for each. Errors have been reported to the log's directory. No partition may appear twice. Blocks.
 pub fn truncate_together(
     checkpoints: &Checkpoints,
     truncations: &[(Arc<Partition>, PendingTruncation)],

@@ -12,7 +12,7 @@ pub struct ReplicaView {
     pub topic_id: TopicId,
     /// Whether this node leads it.
     pub leads: bool,
-    /// Its replicas, if this node leads it.
+    /// The counts of replicas and in-sync replicas, if this node leads the partition.
     pub replication: Option<Replication>,
     /// The current leader epoch.
     pub leader_epoch: LeaderEpoch,

@@ -86,8 +86,8 @@ impl LastFetch {
         Duration::from_nanos(self.0.arrived.load(Ordering::Acquire))
     }
 
-    /// Notes that a follower was sent a response. If an earlier response since its last fetch is still unanswered, that
-    /// earlier time stays.
+    /// Notes that a follower was sent a response. If the follower has not fetched since an earlier response, the time
+    /// of that earlier response stays.
     pub fn note_response(&self, now: Duration) {
         self.0.answered.fetch_min(nanos(now), Ordering::AcqRel);
     }

@@ -21,6 +21,7 @@ const WRITE_EARLY_BYTES_MIN: u64 = 8 << 10;
 const GATHER_MIN: Duration = Duration::from_millis(8);
 const GATHER_MAX: Duration = Duration::from_millis(24);
 /// A sync round that would take longer than this is first written back in slices, so that small syncs can overtake it.
+/// The limit is four times as long unless the device is short of bandwidth.
 const LONG_SYNC: Duration = Duration::from_millis(150);
 /// The synced bytes that trigger an early checkpoint, which bounds the work of recovery after a crash.
 const RECOVERED_BYTES_MAX: u64 = 128 << 20;
@@ -94,7 +95,7 @@ impl Policy {
     /// Returns the policy for logs on a device with this `load`. `journal` is the load of the journal's device, if that
     /// is another.
     pub(super) fn decide(load: &Load, journal: Option<&Load>) -> Policy {
-        // Slices cost more operations. Only a device that is limited by bandwidth is known to have some to spare.
+        // Slices cost more operations. Only a device that is limited by bandwidth is known to have operations to spare.
         let long_sync = if load.lacks_bytes { LONG_SYNC } else { LONG_SYNC * 4 };
         Policy {
             inline_below_bytes: if journal.unwrap_or(load).has_latency { 0 } else { INLINE_BYTES_MAX + 1 },

@@ -162,7 +162,7 @@ impl LogBounds {
     }
 
     /// Records in memory that a log has caught up. Does nothing if the log has no recorded bounds. [`LogBounds::sync`]
-    /// makes the record durable.
+    /// makes this durable.
     pub fn note_caught_up(&self, topic: TopicId, partition: PartitionIndex, caught_up: CaughtUp) {
         let mut slots = self.slots.lock();
         let Some((at, _)) = slots.find((topic, partition)) else { return };
@@ -176,8 +176,8 @@ impl LogBounds {
         let _ = self.slots.lock().write(self, (topic, partition), bounds);
     }
 
-    /// Like [`LogBounds::note`] without I/O, for bounds that the journal holds too. They must reach the file by
-    /// [`LogBounds::write_noted`] before the journal drops them.
+    /// Like [`LogBounds::note`] without I/O: [`LogBounds::write_noted`] or [`LogBounds::sync`] writes the bounds later.
+    /// If the journal holds them too, that must happen before the journal drops them.
     pub fn note_in_memory(&self, topic: TopicId, partition: PartitionIndex, bounds: Bounds) {
         let mut slots = self.slots.lock();
         let at = slots.set((topic, partition), bounds);

@@ -75,7 +75,7 @@ pub struct Found {
     pub deleted: Vec<PathBuf>,
     /// The names of the files that are directly in the directory.
     pub files: Vec<String>,
-    /// Whether the previous shutdown was clean, so that the logs need no recovery.
+    /// Whether the logs need no recovery: the previous shutdown was clean, and no journal entries were deferred.
     pub clean: bool,
     /// The broker epoch at the previous clean shutdown (KIP-966).
     pub broker_epoch: Option<BrokerEpoch>,
@@ -161,8 +161,8 @@ impl LogDir {
     /// no journal.
     ///
     /// # Errors
-    /// `Io`, `DiskFull`; `Corrupt` if the journal has an unknown format. On error the entries that were not written
-    /// are kept, and nothing is lost.
+    /// `Io`, `DiskFull`, `Corrupt`; `Unsupported` if the journal has an unknown format or its files are unavailable. On
+    /// error the entries that were not written are kept, and nothing is lost.
     pub fn replay_journal(&self) -> Result<Option<Replayed>, LogError> {
         let replayed = journal::replay(&**self.files.disk(), &self.path, &self.bounds, None)?;
         self.deferred.load()?;

@@ -16,7 +16,7 @@ pub enum DirKind {
     Deleted,
     /// Being copied from another log directory of this broker (KIP-113).
     Future,
-    /// Belongs to a partition that the cluster metadata no longer has.
+    /// Set aside instead of deleted: the metadata does not assign the log to this broker, but may be out of date.
     Stray,
 }
 

@@ -165,7 +165,7 @@ impl LogError {
     }
 }
 
-/// Why an append failed. Nothing was appended, except that a follower may have appended the first of its batches.
+/// Why an append failed. On a leader nothing was appended. A follower may have appended a prefix of its batches.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum AppendError {
     /// The batch failed the producer's sequence, epoch or transaction checks.

@@ -48,8 +48,8 @@ pub struct Stamps {
 }
 
 impl Stamps {
-    /// Takes the stamps for a summary of the log in `folder`. Returns `None` if it has no first segment, if it is still
-    /// marked as a copy, or on any error. Blocks.
+    /// Takes the stamps for a summary of the log in `folder`. Returns `None` if the log has no segment with base offset
+    /// 0, if a move between log directories has left its marker file in the folder, or on any error. Blocks.
     pub fn take(disk: &dyn Disk, folder: &Path) -> Option<Stamps> {
         let is_copy = disk.exists(&folder.join(COPY_MARKER)).ok()?;
         let stamps = Stamps::of(disk, folder);

@@ -55,7 +55,8 @@ pub struct Expiry {
 /// Returns the earliest time at which a closed segment may be uploaded, or `None` if only further appends can allow it.
 /// `bytes_after` is the size of the log after the segment.
 pub fn upload_time(lag: Limits, max_timestamp: Millis, bytes_after: u64, now: Millis) -> Option<Millis> {
-    // Upload at once if the timestamp is in the future, or this and all later segments would stay on the disk.
+    // Upload at once if the timestamp is in the future. Otherwise this segment and all later ones would stay on the
+    // disk until that time.
     if lag == Limits::default() || lag.bytes.is_some_and(|bytes| bytes_after >= bytes) || max_timestamp > now
     {
         return Some(now);
@@ -70,7 +71,7 @@ pub fn expire(segments: &Segments, lineage: &Lineage, local: Local, limits: Limi
     let mut start = start_after_deletions(segments, lineage, local.start);
     assert!(start >= lineage.start, "retention never lowers the start");
     for span in segments.spans(lineage, start) {
-        // Local records before the span are not uploaded yet, and may be younger.
+        // Stop at a gap in the remote part whose records are still local: they may be newer than the span's.
         if span.start > start.max(local.start) || span.end > local.high_watermark {
             break;
         }
@@ -97,7 +98,8 @@ fn start_after_deletions(segments: &Segments, lineage: &Lineage, local_start: Of
 }
 
 /// Returns at most `count_max` finished segments that the log will never need. Segments below the log start offset come
-/// first. If there are none, returns segments orphaned by an unclean election, once all their epochs precede the log's.
+/// first. If there are none, returns segments orphaned by an unclean election, once all their epochs precede the log's
+/// first epoch.
 pub fn obsolete(segments: &Segments, lineage: &Lineage, count_max: usize) -> Vec<Arc<RemoteSegment>> {
     let front = segments.finished().take_while(|segment| segment.start < lineage.start);
     let below: Vec<_> =

@@ -110,7 +110,8 @@ impl Remote {
         self.state.read().distrusted.get(&topic_id).copied()
     }
 
-    /// Returns the identity that the catalog gives the cluster's store; `None` also while it is not loaded.
+    /// Returns the id that the catalog records for the cluster's store. Returns `None` if the catalog has no such id,
+    /// or is not loaded yet.
     pub fn named_store(&self) -> Option<StoreId> {
         let state = self.state.read();
         let at = state.place(STORE_PARTITION.topic_id, STORE_PARTITION.index);

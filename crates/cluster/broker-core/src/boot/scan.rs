@@ -80,8 +80,8 @@ pub(super) fn scan(storage: Storage, broker_dirs: usize, reserve_bytes: u64) -> 
         found.files.iter().for_each(|name| markers.add_file(at, name));
         let mut unrecovered = 0;
         let mut entries = Vec::new();
-        // After a kill, the directory records an epoch if it lost no data. Trust that record: if a log did lose
-        // records, opening the log detects the damage.
+        // After a kill, the directory's stored state gives the broker epoch only if every acknowledged record was on
+        // disk. Trust that state: if a log did lose records, opening the log detects the damage.
         let killed_in = if found.clean { None } else { opened.log_dir.bounds().lossless_epoch() };
         clean_epochs.push(found.broker_epoch);
         epochs.push(found.broker_epoch.or(killed_in));

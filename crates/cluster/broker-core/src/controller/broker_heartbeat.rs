@@ -114,8 +114,8 @@ fn duration(ms: i32) -> Duration {
     Duration::from_millis(u64::try_from(ms).unwrap_or(0))
 }
 
-/// Records the broker's clock and returns the cluster's median time. `None` if the heartbeat carries no clock, or is
-/// not from the broker's current registration.
+/// Records the broker's clock and returns the cluster's median time. Returns `None` if the heartbeat carries no clock
+/// or is not from the broker's current registration, or if too few brokers have reported their clocks.
 fn compare_clocks(cluster: &Cluster, request: &BrokerHeartbeatRequest) -> Option<Median> {
     let image = cluster.image();
     // Ignore the clock of a heartbeat with a stale epoch, which is going to be refused.

@@ -2,7 +2,7 @@
 //!
 //! Delegation tokens, schedules, tables and dead letters outlast the OAUTHBEARER token of the user who created them.
 //! The controller therefore stores that token's groups before it creates one of these, and each later login with a
-//! newer token replaces the stored groups. The logins of users who own none of these write nothing.
+//! newer token replaces the stored groups. The logins of users who have never owned one of these write nothing.
 
 use std::sync::Arc;
 use std::time::Duration;

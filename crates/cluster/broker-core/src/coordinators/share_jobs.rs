@@ -22,7 +22,8 @@ const BACKOFF: Backoff = Backoff::from_millis(5, 1000);
 /// How long the lookup of end offsets is retried. The leaders of a new topic need a moment to open their partitions.
 const LOOKUP_MAX: Duration = Duration::from_secs(5);
 
-/// Runs a job for `user` to its end, and returns it with its results.
+/// Runs a job for `user`, and returns the job with its results. An initialization is cut off after
+/// `initialize_retry_interval_ms`, and its unfinished partitions then keep their initial error.
 pub(super) async fn run(coordinators: &Arc<Coordinators>, user: Option<Name>, mut job: ShareJob) -> ShareJob {
     let env = &coordinators.cluster.env;
     if let JobKind::Initialize { .. } = job.kind {

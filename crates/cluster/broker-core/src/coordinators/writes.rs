@@ -81,7 +81,7 @@ impl Dirty {
 
 /// A shard of any coordinator that a connection's requests have changed.
 trait Changed: Send + Sync {
-    /// Called once the shard's writes are on this broker's disk.
+    /// Called once the sync of the shard's writes has been started. That sync may still be running.
     fn after_sync(&self, host: &dyn Host);
 }
 

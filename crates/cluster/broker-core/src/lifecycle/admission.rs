@@ -3,7 +3,7 @@
 //!
 //! A voter that lost its disk has lost its votes and the records it acknowledged. If it came back empty and voted, a
 //! majority could elect a leader that misses committed records. So a node that would format its directory automatically
-//! first asks the other voters, and refuses to start if they know it.
+//! first asks the other voters, and in a static quorum refuses to start if they know it.
 //!
 //! With `controller.quorum.auto.join.enable`, an empty controller needs no `chronik format`. The first node in
 //! `controller.quorum.bootstrap.servers` creates the cluster, but only once all the others have answered that they were
@@ -26,7 +26,8 @@ use crate::cluster::Cluster;
 use crate::start_error::StartError;
 use crate::storage::{self, InitialVoters};
 
-/// How long to wait for another voter. An unreachable voter is not retried.
+/// The timeout of a request to another controller. Only the node that may create the cluster asks an unreachable
+/// controller again.
 const TIMEOUT: Duration = Duration::from_millis(500);
 const CONTROLLERS: i8 = 2;
 /// How long the first controller waits before it asks the others again, and before it logs that it is waiting.

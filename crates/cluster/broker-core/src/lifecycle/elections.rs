@@ -19,7 +19,8 @@ use super::{BACKOFF, Lifecycle};
 const LOG_ENDS_MAX: usize = 16_384;
 
 impl Lifecycle {
-    /// Begins the announced handovers, and waits at most `limit` for the followers. Returns those that are ready.
+    /// Begins the announced handovers, and waits at most `limit` for the followers. Returns the handovers that are
+    /// ready.
     pub(super) async fn hand_over(&self, announced: &[Handover], limit: Duration) -> Vec<HandedOver> {
         // Skip a partition that this broker does not lead yet. The controller will announce it again.
         let led = announced.iter().filter_map(|&Handover { topic_id, partition: index }| {

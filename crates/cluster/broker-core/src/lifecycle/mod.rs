@@ -52,7 +52,8 @@ pub(crate) struct Lifecycle {
     pub(crate) readiness: Readiness,
     /// The broker epoch of the previous run if that stopped cleanly, or else -1.
     pub(crate) previous_epoch: BrokerEpoch,
-    /// The broker epoch of the previous run if that was killed and its disks show no loss, or else -1.
+    /// The broker epoch of the previous run if that stopped cleanly, or was killed and its disks show no loss.
+    /// Otherwise -1.
     pub(crate) killed_epoch: BrokerEpoch,
     /// The last partition whose log end was reported, if that heartbeat had no room for more.
     pub(crate) last_reported: Mutex<Option<PartitionKey>>,
@@ -136,7 +137,8 @@ impl Lifecycle {
         Ok(())
     }
 
-    /// Sends heartbeats while the logs are opened, so that the controller's elections wait for them. Never returns.
+    /// Sends heartbeats while the logs are opened, so that the controller's elections wait for this broker's logs.
+    /// Never returns.
     async fn keep_session(&self) {
         loop {
             self.cluster.env.sleep(Duration::from_millis(self.cluster.options.heartbeat_interval_ms)).await;
@@ -269,8 +271,9 @@ impl Lifecycle {
         }
     }
 
-    /// Reports a failed log directory at once. Halts the node if no controller has accepted that within
-    /// `log.dir.failure.timeout.ms`: its partitions there would otherwise keep a leader that cannot serve them.
+    /// Reports a failed log directory at once. Halts the node if no controller has accepted the report within
+    /// `log.dir.failure.timeout.ms`, because the partitions in that directory would otherwise keep a leader that cannot
+    /// serve them.
     pub(crate) async fn directory_failed(&self) {
         let env = &self.cluster.env;
         let deadline = env.elapsed() + Duration::from_millis(self.cluster.options.log_dir_failure_timeout_ms);

@@ -106,7 +106,7 @@ impl Tokens {
 
     /// Whether the bucket has been idle long enough to be full again.
     pub fn are_full(&self, windows: QuotaWindows, now: Duration) -> bool {
-        // A bucket in debt never counts as full. The debt is at most one request's tokens.
+        // The idle time is only enough to refill an empty bucket, so a bucket in debt never counts as full.
         self.left >= 0.0 && now.saturating_sub(self.counted) >= windows.length.saturating_mul(windows.count)
     }
 

@@ -67,8 +67,8 @@ pub(crate) fn watch(replicas: &Arc<Replicas>) {
 }
 
 impl Reconcile {
-    /// Closes a log that was found damaged at offset `at` and reports it as lost, unless no other replica can take
-    /// over.
+    /// Closes a log that was found damaged at offset `at` and reports it as lost, unless it is the partition's only
+    /// replica or the loss cannot be reported.
     pub(crate) fn close_damaged(&mut self, id: TopicId, index: PartitionIndex, at: Offset) {
         let Some(image) = self.image.clone() else { return };
         let Some(topic) = image.state.topic(id) else { return };

@@ -9,7 +9,7 @@ use chronik_types::{Offset, PartitionIndex, PartitionMap, TopicId, TopicPartitio
 
 use super::damage;
 
-/// A log that was found at start and that no partition has claimed yet.
+/// A log without an open partition: one that was found at start and is not claimed yet, or one that was closed.
 #[derive(Clone, Debug)]
 pub(crate) struct FoundLog {
     pub(crate) dir: usize,
@@ -62,8 +62,8 @@ impl FoundLog {
     }
 }
 
-/// An existing log that could not be opened. A new log does no disk I/O before its first batch, so it cannot fail to
-/// open.
+/// A log that could not be opened, or is kept closed. If no log was found on disk, `found` is a placeholder
+/// ([`FoundLog::nothing`]).
 pub(crate) struct Unopened {
     pub(crate) name: TopicPartition,
     pub(crate) found: FoundLog,

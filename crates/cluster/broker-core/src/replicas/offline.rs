@@ -111,8 +111,8 @@ impl Reconcile {
             return true;
         }
         if self.is_led_elsewhere(registered) {
-            // If the controller counts this replica as having all records although it is outside the ISR, it must first
-            // be reported as lost. Otherwise it could be elected while it is empty.
+            // If the controller counts this replica as having all records although the replica is outside the ISR,
+            // report it as lost first. Otherwise it could be elected while its log is empty.
             return registered.isr.contains(&self.node) || !registered.is_complete(self.node);
         }
         let has_disk = |id| {

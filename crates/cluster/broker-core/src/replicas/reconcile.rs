@@ -85,9 +85,9 @@ pub(crate) struct Reconcile {
     /// Whether the dynamic settings of the snapshot that the node started from have been applied.
     pub(crate) is_configured: bool,
     pub(crate) has_begun: bool,
-    /// Whether [`Reconcile::begin`] is running, so that the scan of the directories is recent.
+    /// Whether [`Reconcile::begin`] is running. The startup scan of the directories is then still recent.
     pub(crate) is_beginning: bool,
-    /// Topics whose deletion was seen before the node caught up, so that their logs are safe to delete.
+    /// Topics whose deletion was seen before the node caught up. Their logs are therefore safe to delete.
     pub(crate) deleted: SortedSet<TopicId>,
     /// The number of partitions in each log directory, used to place new ones. A move is counted just after its switch.
     pub(crate) load: Vec<isize>,
@@ -264,7 +264,8 @@ impl Reconcile {
         }
     }
 
-    /// Has the new leaders record their epochs in the background, so that one disk does not hold up another.
+    /// Persists the epoch starts of the partitions that this broker has begun to lead. Each directory gets its own
+    /// background task, so that one disk does not hold up another.
     fn persist_epochs(&mut self) {
         for logs in std::mem::take(&mut self.new_epochs).into_values() {
             let env = Arc::clone(&self.env);
@@ -496,8 +497,8 @@ impl Reconcile {
     }
 
     /// Reports the replica's directory to the controller, if the image has a different one. A damaged log is reported
-    /// as lost, and a tiered log without an object store as unavailable. Other replicas that cannot be used are
-    /// reported as unavailable or lost only if another replica can lead.
+    /// as lost, and a tiered log without an object store as unavailable. A replica that cannot be used for any other
+    /// reason is reported as unavailable or lost only if another replica can lead.
     pub(crate) fn report_assignment(
         &self,
         image: &MetadataImage,

@@ -1,8 +1,9 @@
 //! Decides what becomes of a log that the metadata does not assign to this broker.
 //!
-//! Each directory records its position in the metadata log. The log is deleted only if the current metadata has passed
-//! that position. Otherwise the metadata itself may be out of date, so the log is set aside as a stray log
-//! (`LogManager.isStrayReplica`). After a quorum recovery, such logs take part in their partitions' elections.
+//! Each directory records the position in the metadata log that its logs reflect. An unassigned log is deleted only if
+//! the current metadata has passed that position or, in a directory without one, knows the log's topic. Otherwise the
+//! metadata itself may be out of date, so the log is set aside as a stray log (`LogManager.isStrayReplica`). After a
+//! quorum recovery, such logs take part in their partitions' elections.
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! The replicas that this broker should serve and cannot, each with the reason. The controller may still count such a
-//! replica as the leader, so only the broker can tell. `/healthz`, the metrics and DescribeStorage report this one
-//! list.
+//! replica as the leader, so only the broker knows of the problem. `/healthz`, the metrics and DescribeStorage report
+//! this one list.
 //!
 //! Reconciliation notes every replica for which it ends up without an open log, whatever the cause. The list has its
 //! own lock, so that a hanging disk does not keep it from being read.
@@ -93,7 +93,8 @@ impl UnservedReplicas {
         self.0.lock().insert((topic.id, index), (name, why));
     }
 
-    /// Whether the replica has a log in a working directory, which may be opened before an election.
+    /// Whether the replica is unserved, but its directory works, so that its log may still be opened. After a quorum
+    /// recovery, the election waits for such a log. False for a damaged log that already stands for election.
     pub(crate) fn has_closed_log(&self, key: Key) -> bool {
         self.0.lock().get(&key).is_some_and(|(_, why)| {
             !matches!(

@@ -4,7 +4,7 @@
 //! control batch with the footer; epoch 0 throughout.
 //!
 //! Kafka 4.4 puts the bootstrap records into the snapshot at offset 0, but still reads `bootstrap.checkpoint`. Older
-//! releases read only that file, so this layout serves all of them.
+//! releases read only that file, so writing the records there serves all releases.
 
 use chronik_metadata::cluster::InitialLevels;
 use chronik_metadata::records::{Change, UserScramCredentialRecord};

@@ -66,7 +66,8 @@ pub struct FormatOutcome {
 /// Formats a node's directories (`chronik format`).
 ///
 /// # Errors
-/// A directory is formatted already, holds data of unknown origin, is in use, or cannot be written.
+/// A directory is formatted already, belongs to another node or cluster, holds data of unknown origin, is in use, or
+/// cannot be written; the cluster id is not known; or the initial voters do not match this node.
 pub fn format_directories(
     files: &Arc<Files>,
     format: &Format<'_>,
@@ -188,7 +189,7 @@ impl Format<'_> {
         }
     }
 
-    /// Whether the cluster begins with this node alone, so that no other node needs to know its id yet.
+    /// Whether the cluster begins with this node alone, so that no other node needs to know the cluster id yet.
     fn begins_cluster(&self) -> bool {
         match self.voters {
             InitialVoters::Standalone => true,

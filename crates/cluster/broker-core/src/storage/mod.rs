@@ -1,8 +1,8 @@
 //! A node's log directories: locked, checked, and formatted if they are empty.
 //!
 //! The files are those of `kafka-storage.sh format`. A directory of another cluster or node is refused. An empty
-//! directory is formatted at startup if its cluster id is known: a single-node quorum generates one, and any other node
-//! takes `cluster.id` from its configuration. Ambiguous cases are left to `chronik format`.
+//! directory is formatted at startup if its cluster id is known: from the node's other directories, or from
+//! `cluster.id`. A single-node quorum generates one if it has neither. Ambiguous cases are left to `chronik format`.
 
 mod checkpoint;
 mod dirs;

@@ -56,7 +56,7 @@ pub struct Kind {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TaskId {
     pub kind: Kind,
-    /// The name of the topic or the mirror. Empty for the only task of its kind.
+    /// The name of what the task works on, such as a topic or a mirror. Empty for the only task of its kind.
     pub subject: Name,
     pub part: Part,
 }
@@ -253,7 +253,8 @@ impl Supervisor {
         panics.insert(id.clone(), (panic.clone(), now));
     }
 
-    /// Returns the state of every task, and of those that have ended but panicked recently.
+    /// Returns the state of every task, and of those that have ended but panicked recently. Suspensions and
+    /// `chronik.services.paused` are included as problems.
     pub fn statuses(&self) -> Vec<TaskStatus> {
         let mut all: SortedMap<_, _> =
             self.entries.lock().iter().map(|(id, entry)| (id.clone(), entry.monitor.status())).collect();

@@ -6,9 +6,9 @@
 //! committed. Appends are fenced by the leader epoch, so a decision is never appended in a later epoch.
 //!
 //! A batch that the log refuses (a full disk, too few replicas) fails the requests decided since the last append: the
-//! state goes back to what was last written, and the shard continues. Only if leadership or written changes are lost
-//! does the shard end, to be loaded again. The same happens after a panic, and [`containment`] then refuses the
-//! requests that keep causing it.
+//! state goes back to what was last written, and the shard continues. The shard ends only if leadership or written
+//! changes are lost, or after a panic. It is loaded again if this broker still leads the partition, and [`containment`]
+//! refuses the requests that keep causing panics.
 //!
 //! The engine knows nothing about groups or transactions. That logic is in the [`Coordinator`], which does no I/O.
 

@@ -4,7 +4,7 @@
 //! timer: a lone offset commit is appended and synced immediately, on the thread that read it, while a thousand
 //! concurrent ones share one append and one sync.
 //!
-//! The state is changed only within [`Shard::locked`], which drops it if that panics.
+//! The coordinator's state is changed only within [`Shard::locked`], which drops the state if the change panics.
 
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -95,7 +95,7 @@ struct Serving<C: Coordinator> {
 /// What the driver task does next.
 enum Next<A> {
     Act(Vec<A>),
-    /// A batch is committed.
+    /// The batch in flight is committed, or has failed.
     Progress,
     Wait {
         alarm: Option<Millis>,
@@ -562,8 +562,8 @@ impl<C: Coordinator> Serving<C> {
         Next::Wait { alarm: self.alarm, wants_sync: self.in_flight.is_some() }
     }
 
-    /// Checks that the partition can commit. Heartbeats fail while it cannot, so members' sessions are extended by the
-    /// blocked time.
+    /// Checks that the partition can commit. Heartbeats that may write fail while it cannot, so members' sessions are
+    /// extended by the blocked time.
     ///
     /// Errors: as [`Partition::check_can_commit`].
     fn check_can_commit(&mut self, shard: &Shard<C>, clock: Millis) -> Result<(), ErrorCode> {

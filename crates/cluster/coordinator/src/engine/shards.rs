@@ -24,7 +24,7 @@ use super::{Coordinator, Host, Shard, load};
 /// each refusal renews the report, so it lasts as long as the problem.
 const RECENT_MS: u64 = 10_000;
 
-/// The pause before a shard is reloaded after a failed load or append.
+/// The pause before a shard is reloaded after a failed load or append, or after a panic.
 const BACKOFF: Backoff = Backoff::from_millis(100, 5000);
 
 /// The panics in one shard that are blamed on one group, transactional id or user.

@@ -20,7 +20,8 @@ pub struct Read {
     pub leader_epoch: LeaderEpoch,
 }
 
-/// Adds to the state. The result does not depend on the order of writes, and repeating one changes nothing.
+/// Adds to the state. The resulting start offset and delivery states do not depend on the order of writes, and
+/// repeating a write does not change them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Write {
     pub state_epoch: i32,
@@ -31,8 +32,9 @@ pub struct Write {
     pub delivery_complete_count: i32,
     /// The changed delivery states. Where batches overlap, the higher delivery count wins, and then the higher state.
     pub batches: Vec<StateBatch>,
-    /// The leader epoch of the log that the state refers to. A later leader uses it to check that its log has all of
-    /// those records. Kafka's brokers do not send it, and it is then -1.
+    /// The leader epoch of the data partition at the time of this write. A later leader looks up where that epoch ends
+    /// in its log, to check that it has all records that the state refers to. -1 from Kafka's brokers, which do not
+    /// send it.
     pub log_epoch: LeaderEpoch,
 }
 

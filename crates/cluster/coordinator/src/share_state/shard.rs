@@ -64,8 +64,9 @@ impl ShareStates {
         )
     }
 
-    /// Writes the cold snapshots again, so that they do not hold back the log start offset. That is done only if it
-    /// frees more records than it writes, so an idle shard writes nothing.
+    /// Writes the cold snapshots again, so that they do not hold back the log start offset. That is done only if the
+    /// log must keep more than two records per share partition, so that an idle shard does not keep rewriting its
+    /// snapshots.
     fn snapshot_cold(&mut self, now: Millis) {
         let partitions = &self.state().partitions;
         if self.ledger.end().0 - self.oldest_needed().0 > 2 * partitions.len() as i64 {

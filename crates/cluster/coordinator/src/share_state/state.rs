@@ -22,7 +22,7 @@ pub struct Snapshot {
     pub batches: Vec<StateBatch>,
     /// The `log_epoch` of the last [`super::Write`], if it had one.
     pub log_epoch: Option<LeaderEpoch>,
-    /// When the snapshot was taken. Rewriting the snapshot of an idle share partition changes only `written`.
+    /// When the snapshot was taken. Rewriting a cold snapshot keeps this time and updates `written`.
     pub created: Millis,
     pub written: Millis,
     /// How many updates were applied since the snapshot's record. Not stored.

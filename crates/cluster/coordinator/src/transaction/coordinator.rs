@@ -1,7 +1,7 @@
 //! Implements the engine's `Coordinator` trait for transactions.
 //!
-//! Two of the trait's hooks keep their empty defaults. Deleted topics are ignored, because their partitions simply need
-//! no marker. Transaction timeouts are not extended while writes are blocked.
+//! `topics_deleted` and `writes_were_blocked` keep their empty defaults on purpose. Deleted topics are ignored, because
+//! their partitions simply need no marker. Transaction timeouts are not extended while writes are blocked.
 
 use chronik_config::BrokerConfig;
 use chronik_runtime::pending_reply::Responder;

@@ -58,7 +58,7 @@ impl<T> Transactions<T> {
         }
         let given = request.producer;
         self.state().get(&request.id).is_some_and(|known| {
-            // Only the abort of an imported transaction leaves a state without a start time.
+            // Apart from the import itself, only `replace_imported_id` writes `CompleteAbort` without a start time.
             let is_repeated = known.status == Status::CompleteAbort
                 && known.started == Millis::NONE
                 && known.previous_id == given.id
@@ -97,8 +97,8 @@ impl<T> Transactions<T> {
     ) -> Option<TransactionReply> {
         let imported = |id: &str, producer: Producer| {
             let known = self.state().get(id).filter(|known| known.is_imported())?;
-            // The imported epoch is unusable if it cannot be bumped, because ending a transaction bumps it, or if the
-            // import is out of date.
+            // The imported epoch is unusable if it is the maximum, which the end of a transaction cannot bump, or if
+            // the import is out of date.
             let is_unusable = || {
                 is_exhausted(ProducerEpoch(producer.epoch.0.saturating_sub(1)))
                     || at.view.all_mirrored().iter().any(|of| is_outdated(known.updated, of))
@@ -123,7 +123,8 @@ impl<T> Transactions<T> {
     }
 }
 
-/// Whether the source has aborted this producer's transaction, and has raised its epoch.
+/// Whether this producer's transaction was aborted with an epoch bump, either by the source or by the import, which
+/// aborts a transaction that was still open.
 pub(super) fn was_aborted(known: &Transaction, producer: Producer) -> bool {
     known.is_imported()
         && known.status == Status::CompleteAbort

@@ -5,8 +5,8 @@
 //! continues after an error sends its former id and epoch; if these are outdated, it is fenced itself,
 //! without harm to its successor (in Kafka it first aborts the successor's transaction).
 //!
-//! The producer gets a new id if its id was imported from a mirror's source, if the id is below the cluster's minimum,
-//! or if damage to the log may have lost the id's latest epoch.
+//! The producer gets a new id if its epochs are exhausted, if its id was imported from a mirror's source, if the id is
+//! below the cluster's minimum, or if damage to the log may have lost the id's latest epoch.
 
 use chronik_types::{ErrorCode, Millis, ProducerEpoch, ProducerId, SortedSet};
 

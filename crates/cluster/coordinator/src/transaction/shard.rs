@@ -176,7 +176,7 @@ impl<T> Transactions<T> {
         self.ledger.resign().into_iter().chain(self.parked.into_tokens()).collect()
     }
 
-    /// Rolls back the decisions since the last append, which the log refused. Returns the callers whose requests
+    /// Rolls back the unappended decisions after the log has refused an append. Returns the callers whose requests
     /// failed.
     #[must_use = "each token is a waiting caller"]
     pub fn refused(&mut self) -> Vec<T> {
@@ -214,7 +214,7 @@ impl<T> Transactions<T> {
 
     /// Sends a reply only after a committed write has proved that this broker is still the leader. Used for replies
     /// that change nothing but that the producer treats as final. Otherwise a deposed coordinator could fence a healthy
-    /// producer, or confirm a commit because the previous transaction was committed. The write is a tombstone for the
+    /// producer, or mistake a commit for a retry of the previous one and confirm it. The write is a tombstone for the
     /// empty transactional id, which no producer can use.
     pub(super) fn reply_as_leader(&mut self, token: T, reply: TransactionReply) {
         self.ledger.write(&[Change { id: "".into(), transaction: None }], Some((token, reply)));

@@ -26,7 +26,8 @@ pub struct InternalTopic {
     /// marked: Kafka's brokers write `__remote_log_metadata` with an ordinary producer, and other schema registries
     /// write `_schemas` with one.
     pub is_marked: bool,
-    /// The settings that no request may change. A topic that has other values already keeps them.
+    /// The settings that no request may change. If a topic already overrides one with another value, it keeps that
+    /// value.
     pub pinned: &'static [(&'static str, &'static str)],
     /// The settings that the topic gets if it has no value of its own, so that the cluster's default does not apply. An
     /// operator may change them.

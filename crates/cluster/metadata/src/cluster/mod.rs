@@ -170,7 +170,6 @@ pub(crate) struct Context<'a> {
     pub(crate) load: &'a Load,
     pub(crate) reports: &'a LogReports,
     pub(crate) at: DecisionContext,
-    /// The date from which expiry times are computed. It is later than `at.now` if the nodes' clocks disagree and no
-    /// majority agrees on a time.
+    /// The date from which expiry times are computed. It can be later than `at.now` if the nodes' clocks disagree.
     pub(crate) date: Millis,
 }

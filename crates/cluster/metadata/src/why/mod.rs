@@ -96,7 +96,7 @@ pub struct Why {
     now: Option<Partition>,
     steps: Vec<Step>,
     /// The base offset of the batch being read. `events` and `pending` hold its broker events and its changes to the
-    /// partition.
+    /// partition, with those of the full batches directly before it.
     batch: Option<Offset>,
     /// How many partitions the batch has changed so far.
     changed: usize,

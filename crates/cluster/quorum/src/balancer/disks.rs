@@ -18,7 +18,7 @@ pub(super) struct BrokerDisks {
     pub(super) health: DiskHealth,
     /// When each offline replica was first seen offline.
     offline_since: SortedMap<PartitionKey, Duration>,
-    /// The number of its volumes that are filling.
+    /// The number of the broker's volumes that are filling up.
     filling: usize,
     /// Whether another replica was lost, or another volume began to fill up, since the previous report.
     pub(super) has_worsened: bool,

@@ -93,7 +93,8 @@ impl History {
         now.saturating_sub(self.began).div_duration_f64(self.interval)
     }
 
-    /// Adds a report. Returns `false` if an earlier report of that broker was missed, so that it must start over.
+    /// Adds a report. Returns `false` if an earlier report of that broker was missed. The broker must then list all of
+    /// its replicas again.
     pub(super) fn add(&mut self, state: &ClusterState, report: &Report, now: Duration) -> bool {
         let end = self.in_slots(now);
         let length = Duration::from_millis(report.elapsed_ms.max(1)).div_duration_f64(self.interval);

@@ -1,8 +1,9 @@
 //! The brokers' load, and automatic balancing (docs/design/balancer.md).
 //!
 //! A [`Balancer`] is a part of the active controller, and is dropped with it. Each round of balancing runs under the
-//! quorum's lock, so it sees the same state on which the controller then decides its steps. To stay short, a round
-//! visits only the brokers and a bounded number of moves. Load reports are added, and plans are made, on other threads.
+//! quorum's lock, so the controller decides the round's steps on the state that the round saw, unless they have to wait
+//! for a handover. To stay short, a round visits only the brokers and a bounded number of moves. Load reports are
+//! added, and plans are made, on other threads.
 
 mod disks;
 mod history;
@@ -75,8 +76,8 @@ pub(crate) struct Balancer {
     next_plan_at: Duration,
     /// Whether the metadata or the load has changed since the last plan. An idle cluster is not planned again.
     has_news: bool,
-    /// Whether the last plan had moves. Moves that only improve the balance start only if two plans in a row have
-    /// moves.
+    /// Whether the last plan had moves that were not started. Moves that only improve the balance start only if two
+    /// plans in a row have moves.
     was_unbalanced: bool,
     blocked: Option<String>,
 }
@@ -160,7 +161,8 @@ impl Balancer {
             Ok(given_up) => given_up,
             Err(obstacle) => return wait(obstacle),
         };
-        // Healing needs no rates, but it does need the free space.
+        // Repairs need no traffic rates, but they do need each broker's free space, so wait briefly for the first load
+        // reports.
         if now < self.measured_since + self.pause()
             && state.brokers().any(|broker| broker.is_active() && !load.brokers.contains_key(&broker.id))
         {
@@ -239,7 +241,8 @@ impl Balancer {
         }
     }
 
-    /// Returns the request for a new plan, if one is due. Only repairs are planned while moves are under way.
+    /// Returns the request for a new plan, if one is due. Only repairs are planned while there is an obstacle, or while
+    /// moves are planned or under way.
     fn request(&mut self, elects_preferred: bool, now: Duration) -> Option<Request> {
         let only_repairs = self.situation.obstacle.is_some() || self.moves.count() > 0;
         let needs_repair = !self.situation.given_up.is_empty()

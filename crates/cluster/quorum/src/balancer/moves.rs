@@ -77,8 +77,8 @@ struct Copying {
     grown_at: Duration,
 }
 
-/// Whether `broker` has room for `bytes` more. They must leave a tenth of its disk free, or else take at most a tenth
-/// of the free space.
+/// Whether `broker` has room for `bytes` more. They must be below its `room_bytes`, and either leave a tenth of its
+/// disk free or take at most a tenth of the free space. A broker without a load report counts as having room.
 fn has_room(load: &Load, broker: NodeId, bytes: u64) -> bool {
     load.brokers.get(&broker).is_none_or(|disks| {
         let spare = disks.free_bytes.saturating_sub(disks.total_bytes / 10);
@@ -232,9 +232,9 @@ impl Moves {
         Balance(steps)
     }
 
-    /// Returns the next steps of the plan. Each step briefly interrupts its partition's clients, so a round takes at
-    /// most one step per hundred partitions of the cluster. Steps that replace out-of-sync replicas are limited only by
-    /// [`STEPS_MAX`].
+    /// Returns the next steps of the plan. Each step briefly interrupts its partition's clients, so a round is limited
+    /// to one step per hundred partitions of the cluster, but may always take one. Steps that replace out-of-sync
+    /// replicas are limited only by [`STEPS_MAX`].
     pub(super) fn advance(&mut self, rules: &BalanceRules<'_>, load: &Load, now: Duration) -> Balance {
         let mut all = InFlight::default();
         // A missing replica does not wait for moves that only improve the balance.

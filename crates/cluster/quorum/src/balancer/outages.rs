@@ -9,7 +9,7 @@ use std::time::Duration;
 use chronik_metadata::cluster::{BalanceRules, ClusterState};
 use chronik_types::{Name, NodeId, SortedMap, SortedSet, planted};
 
-/// The reason why the balancer starts no move now.
+/// The reason why the balancer starts no move that only improves the balance. Most obstacles stop repairs too.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Obstacle {
     #[error("all brokers of rack {0} are down, which is left to the operator")]

@@ -131,7 +131,8 @@ impl Request {
             for partition in &mut planned.partitions {
                 partition.is_moving |= partition.replicas.len() < factor_min
                     || self.backoffs.partitions.contains_key(&(topic.id, partition.index));
-                // The planner expects the first replica to lead.
+                // The planner expects the first replica to lead. Without preferred elections the current leader stays,
+                // so put it first.
                 let leader = partition.replicas.iter().position(|id| Some(*id) == partition.leader);
                 if !self.elects_preferred
                     && let Some(at) = leader

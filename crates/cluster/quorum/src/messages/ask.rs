@@ -36,7 +36,7 @@ pub(crate) enum Failed {
 }
 
 impl Failed {
-    /// Whether the peer's host refused the connection (`Event::SendFailed`).
+    /// Whether the peer's host refused, reset or closed the connection (`gone` in `Event::SendFailed`).
     pub(crate) fn is_gone(&self) -> bool {
         matches!(self, Failed::Call(error) if error.is_gone())
     }

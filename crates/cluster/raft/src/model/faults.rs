@@ -73,8 +73,8 @@ impl World {
         agreed && intact && voters.len() >= 3 && self.is_sound()
     }
 
-    /// Whether this voter's log may be damaged without losing committed data: no other log is damaged and no disk is
-    /// lost.
+    /// Whether the quorum survives damage to this voter's log: no other log is damaged, no disk is lost, and there are
+    /// enough voters.
     fn may_be_damaged(&self, id: NodeId) -> bool {
         let Some(voters) = &self.checks.voters else {
             let voters = &self.nodes[&id].options.static_voters;

@@ -1,4 +1,4 @@
-//! A leader whose process is gone is replaced sooner than one that is silent.
+//! A leader whose process is gone, or that the shell reports as silent, is replaced before the fetch timeout expires.
 
 use super::*;
 

@@ -248,7 +248,7 @@ impl Session {
         self.pending.listed()
     }
 
-    /// Takes the pending slot whose turn it is. It may be free by now.
+    /// Takes the pending slot whose turn it is. The client may have removed the slot's partition by now.
     pub fn take_pending(&mut self) -> Option<u32> {
         self.pending.pop()
     }

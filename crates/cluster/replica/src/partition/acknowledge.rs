@@ -84,7 +84,7 @@ impl Partition {
     /// `standing` is called under the partition's lock, so that a handover sees every record that is acknowledged.
     ///
     /// # Errors
-    /// `NOT_LEADER_OR_FOLLOWER` if another broker has been the leader since.
+    /// `NOT_LEADER_OR_FOLLOWER` if this replica no longer leads, or its log no longer has these records.
     pub fn acknowledgement(
         &self,
         epoch: LeaderEpoch,

@@ -40,7 +40,7 @@ impl Partition {
         let state = self.state.lock();
         let log = state.log.as_ref()?;
         let recorded = self.dir().bounds.caught_up(self.topic_id, self.name.partition);
-        // The record does not count if the log has since been truncated below the start of that epoch.
+        // The recorded epoch does not count if the log has since been truncated below the start of that epoch.
         let holds = log.end_offset() >= recorded.epoch_start && !chronik_types::planted!(RankByLastBatch);
         let epoch = if holds { last_epoch(log).max(recorded.epoch) } else { last_epoch(log) };
         Some(LogEnd { epoch, offset: log.end_offset(), start: log.start_offset() })

@@ -1,7 +1,7 @@
 //! The partition's lock, which marks the partition for periodic work when its state has changed ([`crate::schedule`]).
 //!
 //! The guard takes a [`Stamp`] at the first mutable access and compares it on release, so no code that changes a
-//! partition can forget to mark it. A partition that is already marked takes no other lock for that.
+//! partition can forget to mark it. If the partition is already marked, the guard does not take the schedule's lock.
 
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicU16, AtomicU32, Ordering};
@@ -68,8 +68,8 @@ struct Stamp {
     /// Whether a rolled segment is unsynced. This is needed because a roll followed at once by retention changes none
     /// of the values above.
     has_unsynced_roll: bool,
-    /// The address of the settings, which identifies them. They are replaced at most once while the lock is held, by a
-    /// value that was allocated while the old one still existed.
+    /// The address of the settings, which identifies them. New settings cannot have the same address: they are
+    /// allocated while the old ones still exist, and the settings are replaced at most once while the lock is held.
     settings: usize,
     role: (bool, LeaderEpoch),
     is_moving: bool,
@@ -190,7 +190,8 @@ impl Tracked {
             return;
         }
         let Some(shared) = self.registered.get() else { return };
-        // Set the flags under the schedule's lock, so that a round that begins after anyone saw them finds the marks.
+        // Set `marked` under the schedule's lock. Another thread that sees the bits returns early above, and any round
+        // that begins after that must find the partition in the schedule.
         let mut schedule = shared.schedule.lock();
         let before = self.marked.fetch_or(kinds, Ordering::AcqRel);
         schedule.mark(kinds & !before, self.slot.load(Ordering::Relaxed));
@@ -203,8 +204,8 @@ impl Partition {
         self.state.mark(work.bit());
     }
 
-    /// Limits retention and compaction to the offsets below `needed_from`, in the log of a schedule or of a topic with
-    /// a table. With `None`, as after a restart, they remove nothing from such a log.
+    /// Limits retention and compaction to the offsets below `needed_from`, in a topic that holds scheduled records or
+    /// has a table. With `None`, as after a restart, they remove nothing from such a log.
     pub fn hold_retention(&self, needed_from: Option<chronik_types::Offset>) {
         let has_moved = self.with_log(|log, _| {
             let before = log.needed_from();

@@ -17,7 +17,7 @@ use crate::watch::PartitionEvent;
 const RETENTION: [Reason; 2] = [Reason::RetentionSize, Reason::RetentionTime];
 
 impl Partition {
-    /// Returns the deletion of some of this partition's records.
+    /// Describes a deletion of some of this partition's records, without carrying it out.
     pub fn deletion(&self, reason: Reason, offsets: Range<Offset>) -> Deletion {
         let extent = Extent::Offsets(self.name.partition, offsets);
         Deletion { reason, topic: self.name.topic.clone(), topic_id: self.topic_id, extent }

@@ -79,8 +79,8 @@ pub enum CopyError {
     /// the leader can cause. The log must restart at that batch's base offset.
     #[error("the log starts inside a batch")]
     InsideBatch,
-    /// The leader has compacted records that this follower never fetched, perhaps tombstones. The follower must copy the
-    /// log again ([`Partition::begin_second_copy`]).
+    /// The leader has compacted records that this follower never fetched, perhaps tombstones. The follower must copy
+    /// the log again ([`Partition::begin_second_copy`]).
     #[error("the leader has compacted records that the follower has missed")]
     Compacted,
     /// The disk has no room for a second copy of the log.
@@ -150,7 +150,8 @@ impl Partition {
         self.position_if(epoch, !chronik_types::planted!(ConfirmReceived))
     }
 
-    /// Like [`Partition::position`], but with the records that still need a sync. It must not be sent to the leader.
+    /// Like [`Partition::position`], but with the records that still need a sync. This position must not be sent to the
+    /// leader.
     pub fn received(&self, epoch: LeaderEpoch) -> Option<Position> {
         self.position_if(epoch, false)
     }
@@ -265,9 +266,10 @@ impl PartitionState {
     ) -> Result<(), CopyError> {
         let log = self.log.as_ref().filter(|log| log.end_offset() == fetched.from).ok_or(CopyError::Stale)?;
         let is_empty = log.local_start_offset() == fetched.from;
-        // Allow starting over inside a batch only at a log start offset. It moves this log's start there, which
-        // anywhere else would delete the remote part of a tiered log. The leader's start counts too: a log that
-        // diverged before it is truncated only to that offset, since the leader has forgotten the earlier epochs.
+        // Allow starting over inside a batch only at a log start offset. Starting over moves this log's start to the
+        // fetch offset, which at any other offset would delete the remote part of a tiered log. The leader's start
+        // offset counts too: a log that diverged below that offset is truncated only down to it, since the leader has
+        // forgotten the earlier epochs.
         let is_at_start = log.start_offset() == fetched.from || fetched.log_start == fetched.from;
         let initial_copy = match self.rare.get_mut().and_then(|rare| rare.initial_copy.take()) {
             _ if fetched.from >= fetched.high_watermark => None,

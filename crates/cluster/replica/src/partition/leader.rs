@@ -45,7 +45,8 @@ pub(super) struct Leading {
     pub(super) others: Vec<Replica>,
     /// See [`LeaderAssignment::has_unfinished_copy`]. Such a copy does not make the partition under-replicated.
     pub(super) has_unfinished_copy: bool,
-    /// When this broker took over leadership. `None` if the previous leader cannot have been another broker.
+    /// When this broker took over leadership. `None` if leading is the first role since the log was opened, or if this
+    /// is the only replica and the partition had no leader.
     pub(super) took_over_at: Option<Duration>,
     pub(super) unreplicated: Unreplicated,
 }
@@ -135,7 +136,8 @@ pub struct AppendOutcome {
     pub epoch: LeaderEpoch,
     /// Whether the partition has other replicas.
     pub is_replicated: bool,
-    /// The wait that must complete before an acks=all response, or `None` if there is nothing to wait for.
+    /// The wait that must complete before the response, if any. With acks=all it waits for the commit. Otherwise it
+    /// waits for a sync, if the batch is only in the log's write buffer.
     pub committed: Option<Arc<Wait>>,
     /// Whether the caller should start a sync.
     pub wants_sync: bool,
@@ -207,8 +209,8 @@ impl Partition {
         true
     }
 
-    /// Stops waiting for a follower outside the ISR whose broker was fenced or has restarted. `active` is the broker's
-    /// epoch, if it may be in the ISR. Only a fetch makes the follower eligible again.
+    /// Stops waiting for a follower outside the ISR whose broker was fenced or has restarted. `active` is the epoch of
+    /// that broker, or `None` if the broker is not active. Only a fetch makes the follower eligible again.
     pub fn note_broker(&self, id: NodeId, active: Option<BrokerEpoch>) {
         let mut state = self.state.lock();
         let Role::Leader(leading) = &mut state.role else { return };
@@ -282,7 +284,8 @@ impl Partition {
         let epoch = state.leader_epoch;
         let Some(log) = &mut state.log else { return Err(Refusal::Code(ErrorCode::NotLeaderOrFollower)) };
         let end = log.end_offset();
-        // Without acks=all the batch must at least outlive this process before it is acknowledged.
+        // Without acks=all, the batch must at least reach the operating system before it is acknowledged, so that it
+        // survives a crash of this process.
         let mut append = |log: &mut Log| log.append_under(circumstances, batch, epoch, origin, now);
         let appended = match if all { append(log) } else { log.write_through(append) } {
             Ok(appended) => appended,
@@ -299,7 +302,8 @@ impl Partition {
             state.dirty_bytes += batch.size() as u64;
             self.count_appended(batch.header());
             if is_transactional {
-                // Keep a verification that the next transaction may already have started in the marker's own epoch.
+                // Forget the producer's verification. But if this marker ends a transaction of an earlier producer
+                // epoch, a verification in the marker's own epoch belongs to the next transaction, and must stay.
                 let next = ProducerEpoch(producer_epoch.0.saturating_add(1));
                 state.forget_verification(producer, if is_of_former_epoch { producer_epoch } else { next });
             }

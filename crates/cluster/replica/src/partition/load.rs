@@ -1,7 +1,7 @@
 //! The bytes that clients have written to each partition and read from it, since the broker last reported its load.
 //!
-//! The counts are kept by the partition's slot in the registry, outside the partitions, so that counting a read takes
-//! no partition's lock.
+//! The counts are stored outside the partitions and indexed by each partition's slot in the registry, so that counting
+//! a read takes no partition's lock.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

@@ -1,5 +1,5 @@
-//! The leader of a mirrored partition. It appends another cluster's batches unchanged, as a follower does, and so starts
-//! no epoch of its own in the log (docs/design/mirroring.md).
+//! The leader of a mirrored partition. It appends another cluster's batches unchanged, as a follower does, and so
+//! starts no epoch of its own in the log (docs/design/mirroring.md).
 //!
 //! Whether the mirror or clients append is decided once for each leader epoch. When mirroring has ended, the leader
 //! first aborts the transactions that the source has left open, and only then accepts clients' batches.
@@ -36,8 +36,8 @@ impl Partition {
     /// Appends runs of the source's batches to a log that ends at `end`. Returns whether a sync is wanted.
     ///
     /// # Errors
-    /// Those of [`Partition::check_leads`] and of the log. `NOT_LEADER_OR_FOLLOWER` also if the topic is not copied
-    /// now, or the log has changed. Some runs may have been appended.
+    /// Those of [`Partition::check_leads`] and of the log. `NOT_LEADER_OR_FOLLOWER` also if the mirror is not copying
+    /// now, or the log is being truncated or does not end at `end`. Some runs may have been appended.
     pub fn append_mirrored(
         &self,
         epoch: LeaderEpoch,
@@ -120,7 +120,7 @@ impl Partition {
 
     /// Returns where an epoch ends, for a consumer. While applications are being moved to this cluster, a mirror's last
     /// epoch is reported as having no end: it continues at the source, where the consumer may have read further. At
-    /// other times it ends with the log, since a recovery may have truncated it.
+    /// other times that epoch ends at the log end offset, since a mirror recovery may have truncated the log.
     ///
     /// # Errors
     /// As [`Partition::check_leads`], for the request's `current` epoch.

@@ -3,7 +3,7 @@
 //! All state is behind one short-held lock. Batches go to the page cache under it, and syncs run as jobs outside it;
 //! only rare operations, such as a truncation, wait for the disk under the lock. The high watermark follows what every
 //! in-sync replica holds: on disk if appends must be durable first (`flush.messages=1`, the default), otherwise in its
-//! log. It never decreases while this broker leads.
+//! log. It never decreases while this broker leads, unless a mirror's leader truncates its log.
 //!
 //! Only reconciliation with the metadata image sets the role ([`leader`], [`follower`]). Calls with a different leader
 //! epoch than the role's are refused.
@@ -252,8 +252,9 @@ impl Partition {
         (durable > end).then(|| Bounds { start: start.min(end), end })
     }
 
-    /// Applies the topic's new settings. May block, as [`DataDir::prepare_for`] does. If they switch tiering off, the
-    /// start rises, and [`Partition::has_unsynced_start`] holds.
+    /// Applies the topic's new settings. May block, as [`DataDir::prepare_for`] does. If the settings switch tiering
+    /// off, the log start offset rises to the first local offset, and [`Partition::has_unsynced_start`] is true until
+    /// that is durable.
     pub fn reconfigure(&self, settings: Arc<Settings>) {
         self.dir().prepare_for(&settings);
         let mut state = self.state.lock();
@@ -383,7 +384,7 @@ impl Partition {
         self.state.lock().fail(code);
     }
 
-    /// Fails the parked client requests. The broker's own waits for durability stay pending.
+    /// Like [`Partition::fail`], but the waits for a sync of this replica's log stay pending.
     pub fn fail_requests(&self, code: ErrorCode) {
         let mut state = self.state.lock();
         let durable = std::mem::take(&mut state.waits.durable);
@@ -441,7 +442,8 @@ impl Partition {
         state.checkpoint().map(work)
     }
 
-    /// Returns the log's entries for the checkpoint files, or `None` if the log was detached.
+    /// Returns the log's entries for the checkpoint files, or `None` after [`Partition::close`]. A log that was closed
+    /// cleanly keeps its entries.
     pub fn checkpoint(&self) -> Option<LogCheckpoint> {
         self.state.lock().checkpoint()
     }
@@ -523,7 +525,8 @@ impl PartitionState {
     fn advance(&mut self) {
         let Some((mut own, log)) = self.own_end().zip(self.log.as_ref()) else { return };
         if own > log.durable_offset() && log.is_buffered() {
-            // `flush.messages` has just been raised, and the last batches would not outlive this process.
+            // `flush.messages` has just been raised, and the last batches are still in a write buffer, so a crash of
+            // this process would lose them.
             own = log.durable_offset();
         }
         let target = match &self.role {

@@ -354,8 +354,8 @@ impl PartitionState {
     }
 
     /// Whether a replica outside the ISR may join it: it has reached both the high watermark and the start of the
-    /// leader's epoch, and is caught up. The high watermark alone is not enough, because it stalls below
-    /// `min.insync.replicas` and even a replica that stopped fetching would qualify.
+    /// leader's epoch, and is caught up. The high watermark alone is not enough, because it stalls while the ISR is
+    /// smaller than `min.insync.replicas`, and then even a replica that stopped fetching would qualify.
     pub(super) fn may_join(&self, id: NodeId) -> bool {
         let Role::Leader(leading) = &self.role else { return false };
         let least: Offset = self.high_watermark.max(leading.epoch_start);

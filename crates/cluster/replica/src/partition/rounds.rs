@@ -56,8 +56,8 @@ fn start(dir: Arc<DataDir>, queue: Queue, urgency: Urgency, env: &Arc<dyn Env>) 
     env.block_in_steps(urgency, Steps::new(round));
 }
 
-/// On a saturated device, waits for the appends that follow the last round's acknowledgements. Otherwise producers would
-/// split into two groups that alternate, and each log would cost twice the operations.
+/// On a saturated device, waits for the appends that follow the last round's acknowledgements. Otherwise producers
+/// would split into two groups that alternate, and each log would cost twice the operations.
 fn gather(dir: &DataDir) {
     let rounds = dir.rounds(Queue::Files);
     if let Some((device, longest)) = dir.device.as_ref().zip(dir.policy().gather_time(rounds.last_round())) {
@@ -85,8 +85,8 @@ async fn sync(dir: &DataDir, queue: Queue, logs: &[Arc<dyn Owner>], env: &dyn En
         owner.finish_sync(synced);
     }
     if queue == Queue::Files {
-        // Write the bounds before the round answers its requests. A round of the journal need not, since its entries
-        // hold the bounds.
+        // Write the bounds before the round answers its requests. A round of the journal queue need not, since the
+        // journal's entries hold the bounds.
         dir.bounds.write_noted();
     }
 }

@@ -1,8 +1,9 @@
 //! A second copy of a follower's log, which it fetches when it may have missed tombstones ([`super::initial_copy`]).
 //!
 //! Only the fetcher sees the copy. For everything else, such as an election, the replica's log is the old one, until
-//! the copy has reached the leader's high watermark and replaced it. A shorter copy is no substitute even if it has passed
-//! the old log's end: it lacks the keys whose last records come later.
+//! the copy has reached the leader's high watermark and replaced the old log. A copy that ends below that high
+//! watermark is no substitute, even if it has passed the old log's end: it lacks the keys whose last records come
+//! later.
 //!
 //! The leader treats the fetch offset as the replica's log end. So the end of a complete copy is not sent as a fetch
 //! offset until the copy has replaced the log. A copy lasts for one leader epoch, in which the high watermark does not
@@ -27,7 +28,7 @@ pub(super) struct SecondCopy {
     progress: InitialCopy,
     /// Makes the names of the copy's folders unique.
     unique: Uuid,
-    /// Whether the copy has reached the leader's high watermark.
+    /// Whether the copy has reached both the leader's high watermark and the old log's end.
     pub(super) is_whole: bool,
     /// Completed when the copy is dropped.
     ended: Arc<Wait>,
@@ -76,7 +77,8 @@ impl Partition {
         self.state.lock().abandon_second_copy()
     }
 
-    /// Returns the job that passes the fetched batches to the device.
+    /// Returns a job that writes the fetched batches back to the device: those of the second copy if there is one, and
+    /// otherwise those of the log.
     pub fn begin_write_back(&self) -> Option<WriteBack> {
         let mut state = self.state.lock();
         let state = &mut *state;
@@ -134,8 +136,8 @@ impl Partition {
         error.into()
     }
 
-    /// Replaces the log with its whole second copy. Returns false if there is none any more, or the log is busy and this
-    /// must be tried again. The log's start and the checkpoint files are to be written next. Blocks.
+    /// Replaces the log with its whole second copy. Returns false if there is none any more, or the log is busy and
+    /// this must be tried again. The log's start and the checkpoint files are to be written next. Blocks.
     ///
     /// # Errors
     /// As [`Log::finish_replacement`] and [`Log::replace_with`]. The copy is then abandoned.

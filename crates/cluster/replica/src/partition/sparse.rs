@@ -33,7 +33,7 @@ impl Emptiable for Waits {
 /// State that even a busy partition seldom has.
 #[derive(Default)]
 pub(super) struct Rare {
-    /// The final checkpoint entry of a log that was closed at shutdown.
+    /// The final checkpoint entry of a log that was closed but not deleted, as at shutdown.
     pub(super) last_checkpoint: Option<Box<LogCheckpoint>>,
     /// The previous log start offset, while the raised one is not durable yet. Fetches report this one to the leader.
     pub(super) durable_start: Option<Offset>,

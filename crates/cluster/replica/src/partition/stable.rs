@@ -19,8 +19,9 @@ pub(super) struct Unstable {
 }
 
 impl Partition {
-    /// Returns how long an open transaction has held the last stable offset in place, or `None` if none does. A follower
-    /// reports zero. `now` is monotonic time. A transaction that stays open for longer than `late` is logged once.
+    /// Returns how long an open transaction has held the last stable offset in place, or `None` if none does. A
+    /// follower reports zero. `now` is monotonic time. A transaction that stays open for longer than `late` is logged
+    /// once.
     pub fn unstable_for(&self, now: Duration, late: Duration) -> Option<Duration> {
         let mut guard = self.state.lock();
         let state = &mut *guard;

@@ -6,8 +6,8 @@ use chronik_log::Bounds;
 
 use super::Partition;
 
-/// Makes the partitions' log start offsets durable, with one sync for each log directory. Errors are reported to the
-/// directory. Blocks.
+/// Makes the partitions' log start offsets durable, with one sync for each log directory. If the disk is full, the
+/// directory's bounds are discarded instead. Other errors are reported to the directory. Blocks.
 pub fn persist_starts(partitions: &[Arc<Partition>]) {
     let mut rest: Vec<_> = partitions.iter().collect();
     while let Some(dir) = rest.first().map(|first| first.dir.load_full()) {

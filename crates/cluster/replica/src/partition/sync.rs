@@ -17,8 +17,8 @@ use crate::sync_rounds::{Owner, Queue};
 
 /// A sync round on a saturated device waits while more sync requests arrive. Smaller requests than this do not count.
 const ARRIVAL_BYTES_MIN: u64 = 8 << 10;
-/// While more logs than this wait for their files to be created, a follower's sync leaves that to the journal.
-/// Otherwise its fetcher would hold up the other partitions of the same leader.
+/// While more logs than this wait for their files to be created, a follower's sync does not create its log's files, and
+/// leaves that to the journal. Otherwise the follower's fetcher would hold up the other partitions of the same leader.
 const UNCREATED_AWAITED_MAX: usize = 256;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -116,14 +116,15 @@ impl Partition {
         }
     }
 
-    /// Starts a sync of all that the log has appended. A small sync that somebody waits for is [`Urgency::Quick`] work,
-    /// unless another is running or the disk is slow.
+    /// Starts a sync of all that the log has appended. A small sync that somebody waits for may block the calling
+    /// thread ([`Urgency::Quick`]), unless a round is already running, the disk is slow, or the log's files have yet to
+    /// be created.
     pub fn sync(self: &Arc<Self>, env: &Arc<dyn Env>) {
         sync_together([Arc::clone(self)], env);
     }
 
-    /// Starts making the whole log durable and returns a wait for that, or `None` if it already is. With `inline` it may
-    /// block like [`Partition::sync`].
+    /// Starts making the whole log durable and returns a wait for that, or `None` if it already is. With `inline` it
+    /// may block like [`Partition::sync`].
     pub fn make_durable(self: &Arc<Self>, env: &Arc<dyn Env>, inline: bool) -> Option<Arc<Wait>> {
         let wait = self.await_durable()?;
         start_syncs([Arc::clone(self)], inline, env);
@@ -164,7 +165,8 @@ impl Partition {
 
     /// Returns when the log must be synced, or `None` if a sync would have nothing to do: `flush.ms` after the last
     /// sync began, or at once if a segment has rolled and is not synced yet (`UnifiedLog.roll` flushes too). Also at
-    /// once if `flush.messages` asks for a sync: the setting may have been lowered after the last append.
+    /// once if the last sync found the disk full, or if `flush.messages` asks for a sync: that setting may have been
+    /// lowered after the last append.
     pub fn flush_deadline(&self) -> Option<Millis> {
         let state = self.state.lock();
         let log = state.log.as_ref()?;

@@ -69,9 +69,9 @@ impl Partition {
     /// lock.
     ///
     /// Returns false, with nothing done, if the leader epoch or the log's end differs from the given one, or the log
-    /// cannot do that now ([`chronik_log::Log::can_start_after_remote`]). A leader does it only while it has no local
-    /// records, and its high watermark follows when the in-sync replicas have done the same. While a follower fetches
-    /// a second copy of its log (see `second_copy.rs`), `end` is the end of that copy.
+    /// cannot do that now ([`chronik_log::Log::can_start_after_remote`]). A leader skips ahead only while it has no
+    /// local records, and its high watermark advances once the in-sync replicas have skipped ahead too. While a
+    /// follower fetches a second copy of its log (see `second_copy.rs`), `end` is the end of that copy.
     ///
     /// # Errors
     /// `Corrupt` if `remote` is not valid. Others have been reported to the log directory.

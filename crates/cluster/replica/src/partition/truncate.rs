@@ -2,8 +2,8 @@
 //! First the batches to be removed are saved in a separate file with a report, if the disk has room. Then the recovery
 //! points are lowered on disk, and finally the log is truncated.
 //!
-//! Only the last step is done under the partition's lock. The log does not change meanwhile, since only the
-//! caller appends to a follower's; if the role has changed, the truncation is given up.
+//! Only the last step is done under the partition's lock. The log does not grow meanwhile, since fetched batches are
+//! refused until the truncation ends. If the role has changed, the truncation is given up.
 
 use std::fmt::Write;
 
@@ -19,10 +19,10 @@ use crate::lost::Loss;
 /// The number of bytes copied at a time when saving truncated batches.
 const CHUNK: usize = 1 << 20;
 
-/// A requested truncation of a follower's log.
+/// A requested truncation of the log of a follower or of a mirror's leader.
 #[derive(Clone, Copy, Debug)]
 pub struct PendingTruncation {
-    /// The leader epoch in which this broker follows.
+    /// The leader epoch in which this replica follows, or leads the mirror.
     pub epoch: LeaderEpoch,
     /// The leader that it follows.
     pub leader: NodeId,
@@ -78,7 +78,7 @@ impl Partition {
     }
 
     /// Saves the batches that the truncation will remove, and caps the recovery point at the truncation offset. Writes
-    /// nothing if there are none, or if this broker is not a follower in that epoch. Blocks.
+    /// nothing if there are none, or if this replica is neither a follower nor a mirror's leader in that epoch. Blocks.
     ///
     /// # Errors
     /// The batches cannot be read or saved. A full disk is not an error.

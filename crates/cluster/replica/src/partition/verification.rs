@@ -15,8 +15,8 @@ use chronik_types::{ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId, S
 
 use super::{Partition, PartitionState};
 
-/// The precondition of an append by this node itself: its content was decided for the log's state in one leader epoch,
-/// and is valid only there.
+/// The precondition of an append that this node makes itself. The node has computed the batch from the log's state in
+/// one leader epoch, so the batch is valid only in that epoch.
 #[derive(Clone, Copy)]
 pub struct Fence {
     /// The epoch that the decision was made in.
@@ -147,8 +147,8 @@ impl Partition {
     /// Checks that a verification is still valid.
     ///
     /// # Errors
-    /// `INVALID_TXN_STATE` if the transaction has ended since the coordinator was asked, and `NOT_LEADER_OR_FOLLOWER` if
-    /// the leader epoch has changed.
+    /// `INVALID_TXN_STATE` if the transaction has ended since the coordinator was asked, and `NOT_LEADER_OR_FOLLOWER`
+    /// if the leader epoch has changed.
     pub fn check_verified(&self, producer: ProducerId, verification: Verification) -> Result<(), ErrorCode> {
         let state = self.state.lock();
         if state.log.as_ref().is_some_and(|log| log.has_transaction(producer, verification.producer_epoch)) {
@@ -174,7 +174,8 @@ impl Partition {
 }
 
 impl PartitionState {
-    /// Returns the sequence number with which the producer's transaction must begin, while it is being verified.
+    /// Returns the highest sequence number with which the producer's transaction may begin, if a verification is
+    /// pending.
     pub(super) fn first_verified(&self, producer: ProducerId) -> Option<i32> {
         self.rare.verifications.under_way.get(&producer).map(|pending| pending.first_sequence)
     }

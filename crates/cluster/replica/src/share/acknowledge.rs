@@ -83,7 +83,8 @@ impl Acknowledgements {
 }
 
 impl SharePartition {
-    /// Applies all of a member's acknowledgements, or none. Returns whether the response has to wait for the next write.
+    /// Applies all of a member's acknowledgements, or none. Returns whether the response has to wait for the next
+    /// write.
     ///
     /// # Errors
     /// `INVALID_RECORD_STATE` if the member does not hold one of the offsets or may not renew its lock.

@@ -1,8 +1,8 @@
 //! Chooses the records of a fetch and locks them for its member.
 //!
 //! Records are delivered in offset order, so released records are redelivered first. The choice is planned without
-//! changing a record. If the plan needs a batch that is not in memory, the caller reads it and asks again. Records are
-//! locked only together with the bytes that deliver them.
+//! changing a record. If the plan needs a batch that is not in memory, the caller reads it and asks again. A record is
+//! locked only once its batch is in memory and can be sent.
 //!
 //! As in Kafka, records that have used half of their attempts are throttled: they are delivered in ever smaller groups,
 //! and alone on their last attempt. A record that crashes its consumer then does not use up other records' attempts.
@@ -32,7 +32,7 @@ pub struct Demand {
     pub records_max: u64,
     /// Whether `records_max` is a hard limit (`record_limit`, KIP-1206). Otherwise the last batch is completed.
     pub is_record_limit: bool,
-    /// The number of offsets after which a new acquired range begins, at the next batch.
+    /// Once an acquired range has this many offsets, the next batch begins a new range. Ignored with `is_record_limit`.
     pub batch_size: u64,
     pub bytes_max: usize,
     /// Whether the first batch is delivered even if it is larger than `bytes_max`.
@@ -42,7 +42,8 @@ pub struct Demand {
 /// The data that the caller has to supply before records can be chosen.
 #[derive(Debug)]
 pub enum Need {
-    /// The batches from the one that has `from`, at least one, for [`SharePartition::supply`].
+    /// About `bytes` bytes of batches, beginning with the batch that contains `from`, for [`SharePartition::supply`].
+    /// At least one batch is needed.
     Read { from: Offset, bytes: usize },
     /// The index of a batch, for [`SharePartition::supply_index`].
     Unpack(Packed),
@@ -111,7 +112,8 @@ impl SharePartition {
     /// Acquires records. Offsets that turn out to have no record are finished on the way, so the delivery may be empty
     /// although more can be acquired.
     ///
-    /// Offsets below `readable_from` cannot be read right now. Retries due for them do not block later records.
+    /// Offsets below `readable_from` cannot be read right now. In a group that defers records, retries that are due for
+    /// them do not block later records.
     ///
     /// # Errors
     /// Returns the data that is needed to meet the demand, and acquires nothing. That happens only with `may_need`.
@@ -174,8 +176,9 @@ impl SharePartition {
 
     /// Returns the end of the window: no first delivery may begin at or after this offset.
     ///
-    /// The window moves with an acknowledgement and not with its write, so that other members read while that is made
-    /// durable. It stays within two windows of the durable start, which stops delivery while writes fail.
+    /// The window moves as soon as records are acknowledged, so that other members can read while the acknowledgement
+    /// is made durable. Its end stays within two window sizes of the durable start offset, which stops delivery while
+    /// writes fail.
     ///
     /// For a group that defers records, the window is a number of unfinished records and not a distance.
     pub(super) fn window_end(&self) -> Offset {
@@ -196,8 +199,8 @@ impl SharePartition {
         self.cap.map_or(most, |cap| most.min(cap.unfinished)) - self.unfinished()
     }
 
-    /// Returns how many more records may be locked. A group that defers records needs this limit, because they may all
-    /// become due at once. It keeps the write that ends their locks within two windows.
+    /// Returns how many more records may be locked. A group that defers records needs this limit, because the deferred
+    /// records may all become due at once. The limit keeps the write that ends their locks to twice the window size.
     fn locks_left(&self) -> u64 {
         if !self.defers() {
             return u64::MAX;

@@ -270,7 +270,7 @@ impl Packed {
 #[derive(Default)]
 pub(super) struct Batches {
     by_end: SortedMap<Offset, LogBatch>,
-    /// The mean size of a record and of a batch in the last read that had records.
+    /// The mean size of a record and of a batch in the last read. `None` if that read had no records.
     sizes: Option<(usize, usize)>,
 }
 

@@ -172,7 +172,7 @@ pub struct SharePartition {
 
 impl SharePartition {
     /// Restores a share partition from its stored state. `stored` need not line up with the log's batches, and offsets
-    /// that it leaves out were never delivered.
+    /// that it leaves out count as never delivered.
     pub fn load(start: Offset, stored: &[StateBatch], rules: Rules, now: Clocks) -> SharePartition {
         let mut runs = Runs::new(start);
         for batch in stored {

@@ -52,7 +52,7 @@ pub(super) struct Key {
     pub(super) offsets: VecDeque<Offset>,
 }
 
-/// The locks that the former leader may have granted. Members may hold records before `end` until `until` at most.
+/// The locks that the former leader may have granted. They are on offsets below `end`, and expire by the time `until`.
 pub(super) struct FormerLocks {
     pub(super) end: Offset,
     pub(super) until: Duration,

@@ -87,8 +87,8 @@ impl SharePartition {
         len(&(Offset::ZERO..self.start())) + finished.map(|(range, _)| len(&range)).sum::<u64>()
     }
 
-    /// Whether a stored state may have been written by this share partition. `progress` is its
-    /// [`SharePartition::durable_progress`] from before that state was read.
+    /// Whether a stored state may have been written by this share partition. `progress` is what
+    /// [`SharePartition::durable_progress`] returned before that state was read.
     pub fn could_have_stored(&self, start: Offset, batches: &[StateBatch], progress: u64) -> bool {
         let finished = batches
             .iter()

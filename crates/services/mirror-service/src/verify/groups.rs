@@ -116,7 +116,8 @@ impl Verifier<'_> {
             let log = copied.get(at).map(|copied| &copied.offsets);
             let offset = log.map_or(one.offset, |log| one.offset.min(log.end));
             group.offsets.insert((at.topic.to_string(), at.partition.0), offset.0);
-            // The end was read before the lag, so new records do not count as finished.
+            // The finished records are those between the group's offset and the end of the copy, minus the group's lag.
+            // The end was read before the lag, so records produced in between can only lower the count.
             if let Some((log, lag)) = log.zip(position.lags.get(at).filter(|lag| **lag > 0)) {
                 group.finished += (log.end.0 - offset.max(log.start).0).saturating_sub(*lag).max(0);
             }

@@ -239,7 +239,8 @@ impl Printer<'_> {
     }
 }
 
-/// Returns the name as Java writes it inside `namespace`: simple, unless that is the name of a kind of type.
+/// Returns the name as Java writes it inside `namespace`. Java uses the simple name if the type is in that
+/// namespace and the simple name is not a type keyword such as `record` or `int`, and otherwise the full name.
 fn relative<'a>(name: &'a Name, namespace: &str) -> &'a str {
     let is_keyword = matches!(name.simple(), "record" | "enum" | "array" | "map" | "union" | "fixed")
         || primitive(name.simple()).is_some();

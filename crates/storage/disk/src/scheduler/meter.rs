@@ -21,8 +21,8 @@ const QUEUED_FACTOR: u32 = 6;
 const QUEUED_MIN: Duration = Duration::from_millis(10);
 /// After a change of the [`Path`], its effect is judged when this time has passed.
 const TRIAL: Duration = Duration::from_millis(750);
-/// After this time of bypassing it, the journal is tried again, since the load or the device may have changed. The
-/// bypass is tried again after a quarter of this time.
+/// Once the journal has been bypassed for this long, it is tried again, since the load or the device may have changed.
+/// A bypass that did not help may be tried again after a quarter of this time.
 const RETRY_AFTER: Duration = Duration::from_mins(1);
 /// The share of the device's best rate that producers reach through a saturated journal. It is more than half, although
 /// the journal writes each byte twice, because large appends bypass it.
@@ -141,7 +141,8 @@ fn smooth(average: f64, value: f64, length: Duration, memory: Duration) -> f64 {
 }
 
 impl Meter {
-    /// Notes a request that has `waited` for its turn, and brings the cost in flight to `queued`.
+    /// Notes the start of a request that has `waited` for its turn. `queued` is the cost in flight, this request
+    /// included.
     pub(super) fn begin(&mut self, work: Work, waited: Range<Duration>, queued: u64) {
         self.usage.waited[work as usize] += waited.end.saturating_sub(waited.start);
         self.queued[0] = self.queued[0].max(queued);

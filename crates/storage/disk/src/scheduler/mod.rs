@@ -241,7 +241,8 @@ impl Device {
         }
     }
 
-    /// Runs `read`, which reads a few MB ahead of a consumer. It pauses first if such reads have stalled syncs.
+    /// Runs `read`, which reads a few MB ahead of a consumer. On a quick device, this pauses first if a small sync has
+    /// stalled recently.
     pub fn pace(&self, read: impl FnOnce()) {
         let pause = self.state.lock().pacing.pause(self.created.elapsed());
         std::thread::sleep(pause);

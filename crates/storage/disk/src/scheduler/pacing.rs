@@ -2,7 +2,7 @@
 //!
 //! On such a device the window cannot become small enough. Even a single read in flight can use up a rate limit or a
 //! CPU quota, and syncs then stall until the quota's next period. For a while after such a stall, each read is followed
-//! by a pause as long as the read took.
+//! by a pause as long as the read took, up to `PAUSE_MAX`.
 
 use std::ops::Range;
 use std::time::Duration;

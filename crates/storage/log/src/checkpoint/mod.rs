@@ -1,7 +1,7 @@
 //! The small text files next to the logs: Kafka's checkpoints, `partition.metadata`, `meta.properties`.
 //!
-//! This module only parses and formats them; [`crate::disk::replace_file`] writes them. Unparsable text is an error
-//! with a reason.
+//! This module only parses and formats them; its callers read and write the files. Unparsable text is an error with a
+//! reason.
 
 pub(crate) mod clean_shutdown;
 pub(crate) mod epochs;
@@ -13,8 +13,9 @@ pub(crate) mod txn_checksums;
 pub use offsets::{CheckpointFile, CheckpointText};
 pub use properties::MetaProperties;
 
-/// A marker file in a log's directory, meaning that the checkpoint entries under its name are not this log's.
-/// Checkpoints identify logs by name, so an entry may belong to a deleted topic, and applying it could lose records.
+/// A marker file in a log's directory, meaning that the checkpoint entries under the log's name are stale. Checkpoints
+/// identify logs by name, so an entry may belong to a deleted topic, or to this log before it was fully truncated.
+/// Applying such an entry could lose records.
 pub(crate) const UNLISTED: &str = "not-in-checkpoints";
 
 /// A marker file in the copy of a log that is moving between log directories. It stays until the original is gone.

@@ -1,10 +1,10 @@
 //! Compaction of one log: Kafka's `Cleaner`, as a job that runs in steps without holding the log's lock.
 //!
-//! First the keys in the dirty range are mapped to their latest offsets. Then all segments up to there are copied, in
-//! groups that fit into one segment, omitting records superseded by a later one with the same key. A finished group is
-//! synced to disk as `.cleaned` files, and [`crate::Log::swap_in`] replaces the original segments with it. The log may
-//! change meanwhile: a group that no longer matches it is not swapped in. The job can stop at any point without losing
-//! data.
+//! First the keys in the dirty range are mapped to their latest offsets. Then all segments up to the last mapped offset
+//! are copied, in groups that fit into one segment, omitting records superseded by a later one with the same key. A
+//! finished group is synced to disk as `.cleaned` files, and [`crate::Log::swap_in`] replaces the original segments
+//! with it. The log may change meanwhile: a group whose original segments have changed is not swapped in. The job can
+//! stop at any point without losing data.
 
 mod by_value;
 mod feed;

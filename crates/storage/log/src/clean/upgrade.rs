@@ -1,10 +1,11 @@
 //! Upgrades old messages (formats 0 and 1) during compaction. As in Kafka 4, the records that are kept of such a
-//! message are written as a batch of format 2 with the same codec.
+//! message are written as a batch of format 2 with the same codec. An uncompressed message stays as it is if its
+//! upgrade could bring the output too near the 2 GiB segment limit.
 //!
-//! Kafka gives such a batch the leader epoch -1, which its own followers refuse. Here the batch gets the epoch of the
-//! batches before it, or else epoch 0. The same is done for a batch that Kafka has left with -1. Epoch 0 makes no
-//! follower or consumer truncate. That is because a leader that is asked for the end of an epoch older than any it
-//! knows answers with the start of its first epoch.
+//! Kafka gives an upgraded batch the leader epoch -1, which its own followers refuse. Here the batch gets the epoch of
+//! the batches before it or the log's epoch at its last offset, whichever is higher, or else epoch 0. The same is done
+//! for a batch that Kafka has left with -1. Epoch 0 makes no follower or consumer truncate. That is because a leader
+//! that is asked for the end of an epoch older than any it knows answers with the start of its first epoch.
 
 use bytes::Bytes;
 use chronik_types::{LeaderEpoch, Offset};

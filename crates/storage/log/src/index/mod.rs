@@ -1,8 +1,8 @@
 //! The index files of a segment: Kafka's `.index`, `.timeindex` and `.txnindex`, byte for byte.
 //!
-//! The offset and time indexes are sparse, with one entry for every `index.interval.bytes`. The active segment's
-//! entries are in memory and reach the file when the segment is sealed or a checkpoint is made; those of a sealed
-//! segment stay in the file and are searched there. Entries that a crash loses are rebuilt from the batches.
+//! The offset and time indexes are sparse, with one entry for every `index.interval.bytes`. The active segment's new
+//! entries are in memory and reach the file when the segment is sealed or a checkpoint is made. Written entries, except
+//! the active segment's last few, are searched in the file. Entries that a crash loses are rebuilt from the batches.
 
 mod offset;
 mod remote;

@@ -1,4 +1,5 @@
-//! The transaction index (`.txnindex`): aborted transactions, in the order of their markers; Kafka's `TransactionIndex`.
+//! The transaction index (`.txnindex`): aborted transactions, in the order of their markers; Kafka's
+//! `TransactionIndex`.
 //!
 //! ```text
 //! 0 version i16 (0) | 2 producer id i64 | 10 first offset i64 | 18 last offset i64 | 26 last stable offset i64

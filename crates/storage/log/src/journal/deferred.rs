@@ -22,8 +22,8 @@ use super::{FILES, FOLDER, Replayed};
 use crate::disk::Disk;
 use crate::error::{Context, LogError};
 
-/// The disk space that a retry leaves free, so that it does not use up the reserve that the quorum has just released
-/// for its own log.
+/// The disk space that a retry leaves free. On a full disk the quorum deletes reserve files to make room for the
+/// metadata log, and the retry must not take that room.
 const MARGIN_BYTES: u64 = 1 << 20;
 /// An upper estimate of the space that a log takes beside its batches.
 const LOG_OVERHEAD_BYTES: u64 = 3 * 4096;

@@ -54,8 +54,8 @@ impl JournalFile {
         self.write_durably(&header, HEADERS[1])
     }
 
-    /// Writes and syncs a sealed block and the end marker. If the file must grow, it is padded with zeros, up to
-    /// `len_max`.
+    /// Writes and syncs a sealed block and the end marker at position `at`. If a small block makes the file grow, zeros
+    /// extend the file to the next multiple of [`GROWTH_STEP`], but not beyond `len_max`.
     pub(super) fn write_block(&mut self, block: &mut Block, at: usize, len_max: usize) -> io::Result<()> {
         assert!(at >= FIRST_BLOCK, "a block never overwrites a header");
         assert!(

@@ -1,8 +1,9 @@
 //! A journal whose files are on a device of their own (`chronik.journal.dir`).
 //!
-//! The log directory keeps its journal folder, so that Kafka still refuses to start after a crash. That folder then has
-//! one file with the path of the folder that holds the journal's files, so a replay needs no configuration. That
-//! folder's name is random, so a folder on another device or from an earlier run cannot be mistaken for it.
+//! The log directory keeps its journal folder, so that Kafka still refuses to start after a crash. The journal folder
+//! then has only one file, with the path of the folder on the other device, so a replay needs no configuration. The
+//! folder on the other device has a random name, so that one from another device or an earlier run cannot be mistaken
+//! for it.
 //!
 //! A copy of the log directory points to the same folder, and its replay would remove the original's journal. To
 //! prevent this, the folder is locked while it is in use, and has a file with the path of the owning log directory.

@@ -119,13 +119,14 @@ struct JournalState {
     /// Whether a caller has been told to run [`Journal::maintain`], so that no second caller is told the same. It stays
     /// set after a failed step, until the next tick's steps have run.
     is_claimed: bool,
-    /// Whether a file has been emptied, or was found empty when that was due, since [`Journal::take_was_emptied`].
+    /// The value for the next [`Journal::take_was_emptied`].
     was_emptied: bool,
     /// See [`Observed::age`]. Time is counted in ticks.
     age: Duration,
     /// The time since the first [`Journal::release`] after the files were last replaced.
     since_release: Option<Duration>,
-    /// The first failed sync of a covered log, after which no entry is dropped or cancelled.
+    /// The first error, other than a shortage of disk space, descriptors or memory, in maintaining the journal or
+    /// syncing a covered log. After it, no entry is dropped or cancelled.
     failure: Option<SyncError>,
 }
 
@@ -285,8 +286,8 @@ impl Journal {
         self.buffers().take_obstructions()
     }
 
-    /// Returns true if the caller must run [`Journal::maintain`] in the background until nothing is due. Call this after
-    /// syncs.
+    /// Returns true if the caller must run [`Journal::maintain`] in the background until nothing is due. Call this
+    /// after syncs.
     #[must_use]
     pub fn claim_maintenance(&self) -> bool {
         self.buffers().set_policy(&self.syncer.policy_source.policy());
@@ -296,8 +297,8 @@ impl Journal {
         is_due
     }
 
-    /// Takes one step of the background work: creates the files of new logs, or syncs logs to make room. Returns false if
-    /// none was due. Blocks.
+    /// Takes one step of the background work: creates the files of new logs, or syncs logs to make room. Returns false
+    /// if none was due. Blocks.
     ///
     /// # Errors
     /// `Io`, after which the directory should go offline. `DiskFull` or `Exhausted` if a write buffer could not be
@@ -325,7 +326,8 @@ impl Journal {
         self.rotation.try_lock().map(|rotation| self.measure_room(&rotation)).is_some()
     }
 
-    /// Whether a file has been emptied, or was due to be, since the last call.
+    /// Whether, since the last call, a file has been emptied, or the periodic switch of files was skipped because the
+    /// journal had no entries.
     pub fn take_was_emptied(&self) -> bool {
         std::mem::take(&mut self.state.lock().was_emptied)
     }
@@ -357,7 +359,7 @@ impl Journal {
     /// Syncs all covered logs, removes the journal's folder, and stops taking entries. Blocks.
     ///
     /// # Errors
-    /// `Io`.
+    /// As [`Journal::maintain`].
     pub fn close(&self) -> Result<(), LogError> {
         self.rotating(|rotation| {
             rotation.is_closed = true;
@@ -419,8 +421,8 @@ impl Journal {
         self.state.lock().failure.clone().map_or(Ok(()), Err)
     }
 
-    /// Records an error as the journal's permanent failure, unless it is only a lack of space. Returns it with its
-    /// path.
+    /// Records an error as the journal's permanent failure, unless it is a shortage of disk space, descriptors or
+    /// memory. Returns the error with the path of the journal's folder.
     fn failed(&self, error: SyncError) -> LogError {
         let located = error.clone().at("flush", &self.dir.join(FOLDER));
         if !located.is_disk_full() {
@@ -467,7 +469,8 @@ impl Journal {
         Ok(())
     }
 
-    /// Syncs the next `count` logs of the previous file, if there is one. After the last, recycles or removes that file.
+    /// Syncs the next `count` logs of the previous file, if there is one. After the last, recycles or removes that
+    /// file.
     fn sync_previous(&self, rotation: &mut Rotation, count: usize, work: Work) -> Result<(), SyncError> {
         let Some(previous) = self.state.lock().previous.clone() else { return Ok(()) };
         assert!(rotation.spare.is_none(), "the file that is emptied becomes the spare");

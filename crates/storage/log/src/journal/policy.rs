@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use crate::disk::{STEP_LOGS_MAX, step_logs};
 
-/// The journal switches to its other file after this time, if the current one has entries. The former file is then
-/// emptied within the same time again.
+/// The journal switches to its other file after this time, if the current one has entries. If the previous file is not
+/// yet emptied this long after the switch, its logs are synced without further pacing.
 pub(super) const AGE_MAX: Duration = Duration::from_secs(10);
 /// Both files are replaced by new ones this long after a log has removed records. The delay limits how often that
 /// happens, since a new file has to grow again, which costs writes.
@@ -64,8 +64,8 @@ pub(super) fn next_step(seen: &Observed) -> Option<Step> {
         return Some(Step::Create);
     }
     let is_due = seen.used_percent > 0 && (seen.age >= AGE_MAX || seen.has_paused);
-    // Pace the syncs so that the previous file is emptied shortly before the current one holds as many bytes as it did.
-    // Emptying it faster would saturate a device that has enough capacity on average.
+    // Pace the syncs so that the previous file is emptied shortly before the current file is as full as the previous
+    // one was. Faster syncs would saturate a device that has enough capacity on average.
     let goal = (seen.previous_percent.min(FULL_PERCENT) * 7 / 8).max(1);
     let behind =
         |covered| seen.unsynced.saturating_sub(covered * goal.saturating_sub(seen.used_percent) / goal);

@@ -28,8 +28,9 @@ struct Release {
 }
 
 impl Journal {
-    /// Ensures that neither a replay nor a flush can write what the log has appended so far to its segments that start
-    /// below `below`. Blocks if there are entries or a write buffer for them.
+    /// Takes the log's segments with base offsets below `below` out of the journal. Afterwards neither a replay nor the
+    /// flush of a write buffer can write earlier appends to those segments again. Blocks if they have entries or a
+    /// write buffer.
     ///
     /// # Errors
     /// As [`Journal::maintain`].

@@ -50,7 +50,7 @@ impl Journal {
     /// file or the write buffers would be full.
     pub(super) fn resumable<'a>(&self, logs: impl Iterator<Item = &'a Vec<Entry>>) -> Vec<Entry> {
         let rotation = self.rotation.lock();
-        // The block has a frame, is padded to a sector, and is followed by the end marker.
+        // `file_len` starts with three extra sectors, for the block's frame, its padding and the end marker.
         let mut count = 0;
         let mut bytes = 0;
         let mut file_len = FIRST_BLOCK + 3 * SECTOR;

@@ -32,8 +32,8 @@ impl Log {
         self.dir.join(format!("{:020}-{epoch}.{SUFFIX}", from.0))
     }
 
-    /// Creates the file for batches from `from` on, truncated for a leader in `epoch`. A file with that name
-    /// is from an attempt that a crash interrupted, and is written again.
+    /// Creates the file for the batches from offset `from` on, which this replica truncates to follow the leader of
+    /// `epoch`. An existing file with that name is from an attempt that a crash interrupted, and is overwritten.
     ///
     /// # Errors
     /// The write buffer cannot be flushed, or the file cannot be created.

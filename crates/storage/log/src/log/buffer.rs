@@ -1,12 +1,12 @@
 //! Decides which appends go to a [write buffer](crate::segment::BufferedFile) and not to the file.
 //!
-//! An append is buffered if the log has no files yet, or if it is small and the node is busy, has too many files to keep
-//! open, or would have to read the file's last page. Only logs whose appends are synced before they are committed use
-//! buffers, and only in a directory with a journal.
+//! An append is buffered if the log has no files yet, or if it is small and the node is busy, has too many files to
+//! keep open, or would have to read the file's last page. Only logs whose appends are synced before they are committed
+//! use buffers, and only in a directory with a journal.
 //!
 //! Buffering saves little if the next sync has to flush the buffer anyway, and it makes that sync longer. Sync rounds
-//! run one at a time, so the policy may have the appending thread write such bytes at once, while the previous round is
-//! still syncing.
+//! run one at a time, so the disk's policy may have such an append written to its file at once. The write then overlaps
+//! with the previous round's sync.
 
 use std::io::IoSlice;
 use std::sync::Arc;

@@ -237,9 +237,9 @@ impl Log {
     }
 
     /// Writes the active segment's buffered index entries, and returns a job that makes them and the epochs durable.
-    /// Returns `None` if nothing has changed. Call it periodically (`log.flush.offset.checkpoint.interval.ms`) and
-    /// after a roll, and run one job at a time. Afterwards, save every log's [`Log::recovery_point`] with
-    /// [`crate::LogDir::write_checkpoint`].
+    /// Returns `None` if nothing has changed, or the log is kept bare or has no folder yet. Call it periodically
+    /// (`log.flush.offset.checkpoint.interval.ms`) and after a roll, and run one job at a time. Afterwards, save every
+    /// log's [`Log::recovery_point`] with [`crate::LogDir::write_checkpoint`].
     ///
     /// # Errors
     /// The log is poisoned, or an index or a producer snapshot cannot be written.

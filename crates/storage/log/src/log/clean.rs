@@ -59,7 +59,8 @@ impl Log {
     }
 
     /// Returns the log's cleanable range and its size. The range stops before the last stable offset, the durable
-    /// offset, the active segment, and records younger than `min.compaction.lag.ms`.
+    /// offset, [`Log::needed_from`], the active segment, and records younger than `min.compaction.lag.ms`. It is empty
+    /// for a tiered log.
     ///
     /// # Errors
     /// `Io` if a time index cannot be read.

@@ -5,7 +5,8 @@
 //! Data without another copy is preserved as far as possible. A batch with one flipped bit is repaired. Any other
 //! damaged batch is bridged: it is replaced by a filler batch of the same size and offsets that consumers skip. Later
 //! batches thus stay in place, no offset is reused, and followers can replicate the log. A batch that is smaller than
-//! any filler is replaced together with the next one. The replaced bytes are saved next to the log (`<offset>.damaged`).
+//! any filler is replaced together with the next one. The replaced bytes are saved next to the log
+//! (`<offset>.damaged`).
 
 use std::io::IoSlice;
 
@@ -93,7 +94,8 @@ impl Log {
         } else if open.on_damage == OnDamage::Repair {
             return Err(damaged());
         } else {
-            // Fill the gap up to the next segment or, after the last segment, up to the known durable offset.
+            // If no intact batch follows in this segment, the filler reaches to the next segment or, after the last
+            // segment, to the known durable offset.
             let behind = self.segments.get(at + 1).map_or(open.known_durable, |next| next.base());
             while let Some(near) = next.take_if(|_| bytes.len() < FILLER_MIN) {
                 // The damage is smaller than any filler, so the intact batch after it is replaced too.

@@ -153,7 +153,8 @@ impl Log {
         let segment = self.describe(at)?;
         let entries = self.epochs.entries();
         let entries = &entries[..entries.partition_point(|(_, start)| *start < segment.end)];
-        // The log keeps no epochs below the log start offset, so do not look up the first epoch below that offset.
+        // The segment may begin below the log start offset, where the log keeps no epochs. The segment's first epoch is
+        // then the one at the log start offset.
         let known_from = segment.start.max(self.start);
         let first = (self.epochs.epoch_at(known_from).unwrap_or(LeaderEpoch::NONE), segment.start);
         let later = entries.iter().filter(|(_, start)| *start > known_from).copied();

@@ -86,7 +86,8 @@ impl Lookup {
         found
     }
 
-    /// Runs the lookup. Blocks and may decompress one batch; needs no lock. Returns `None` if no record matches.
+    /// Runs the lookup. Blocks and may decompress batches, one at a time; needs no lock. Returns `None` if no record
+    /// matches.
     ///
     /// # Errors
     /// `Corrupt` if a batch is invalid or the log was truncated meanwhile; `Io`.

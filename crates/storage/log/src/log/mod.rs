@@ -326,7 +326,7 @@ impl Log {
         self.producers.next_expiry(self.options.producers.expiration_ms)
     }
 
-    /// Checks the order of the log's offsets. Called wherever one of them changes.
+    /// Asserts the order of the start offset, the recovery point, the durable offset and the end offset.
     fn assert_offsets(&self) {
         let start = self.start;
         let durable = self.sync.durable;

@@ -368,7 +368,8 @@ impl Log {
             unfinished.has_rewritten_topic_id = open.rewrite && never_synced && self.rewrite_topic_id()?;
             let in_file = self.epochs.clone();
             unfinished.first_unsynced = self.recover(listing, open, trusted, recovery)?;
-            // After a crash the file's name may not be durable, but the next checkpoint syncs the folder in any case.
+            // After a crash the directory entry of `leader-epoch-checkpoint` may not be durable. That is no reason to
+            // rewrite the file, since the next checkpoint syncs the folder in any case.
             self.epochs_unwritten |= self.epochs != in_file || in_file.latest().is_none();
             self.report_txn_indexes(&suspect, if clean { self.end } else { recovery_point }, recovery);
         }

@@ -284,8 +284,8 @@ impl Plan {
             || behind.is_some_and(|behind| behind.base_offset() < header.next_offset())
     }
 
-    /// Drops the last of these batches if its base offset is corrupt, that is, it overlaps the next batch and does not
-    /// continue the previous one. Fails if no batch is left.
+    /// Drops the last of these batches if its base offset is corrupt: the batch ends beyond the log end, or it overlaps
+    /// the next batch and does not continue the previous one. Fails if that leaves no batch.
     fn verify_last_offset(
         &self,
         segment: &SegmentFiles,

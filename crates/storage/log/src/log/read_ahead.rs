@@ -4,8 +4,8 @@
 //! The job leaves the batches in the page cache, with their checksums verified, and holds one chunk at a time. It
 //! works without the kernel's read-ahead, which is off on all but quick devices.
 //!
-//! Batches that came from the disk are dropped from the page cache again once their readers are well past them, so that a
-//! long backlog does not displace the recent records of other logs.
+//! Batches that came from the disk are dropped from the page cache again once their readers are well past them, so that
+//! a long backlog does not displace the recent records of other logs.
 
 use std::ops::Range;
 use std::sync::Arc;

@@ -250,8 +250,8 @@ impl Log {
         }
     }
 
-    /// Rewrites segment `at` in place from position `from` and offset `durable` on, to dirty its pages so that the next
-    /// sync writes them.
+    /// Rewrites segment `at` in place, to dirty its pages so that the next sync writes them. Starts at position `from`
+    /// or at the index entry before offset `durable`, whichever is later.
     fn rewrite_segment(&self, at: usize, from: u32, durable: Offset) -> Result<(), LogError> {
         let segment = &self.segments[at];
         let path = segment.files.path(Kind::Log);
@@ -273,8 +273,9 @@ impl Log {
         Ok(())
     }
 
-    /// Checks that the segment after `at` begins where the log ends (compaction may leave a gap). If it does not,
-    /// removes that segment and all later segments.
+    /// Checks that the segment after `at` begins where the log ends (compaction may leave a gap). If it does not, or if
+    /// the scan has truncated segment `at`, removes all segments after `at`. An unexplained gap below the known durable
+    /// offset goes to [`Log::repair_damage`] first.
     fn check_next(&mut self, at: usize, open: &Open, recovery: &mut Recovery) -> Result<(), LogError> {
         let files = self.files.clone();
         let was_truncated =
@@ -393,8 +394,9 @@ pub(super) fn replay_batches(
     Ok(())
 }
 
-/// Reads only the headers of the trusted batches in these ranges, since the batches may be large. Returns `None` if
-/// they are not contiguous up to the next batch or the end of the file, in which case they must be verified in full.
+/// Reads only the headers of the trusted batches in these ranges, since the batches may be large. Returns `None` unless
+/// their offsets cover exactly `offsets` without a gap, and the following batch, if any, starts at `offsets.end`. After
+/// `None` the caller must verify the batches in full.
 fn headers_up_to(
     log: &dyn File,
     positions: Range<u32>,

@@ -221,7 +221,8 @@ impl Log {
     }
 
     /// Raises the log start offset to `end`, the end of a range from [`Log::expired`]. An expired active segment is
-    /// replaced by an empty one.
+    /// replaced by an empty one. If the disk is too full for that and closed segments have expired too, the start rises
+    /// only to the active segment's base offset.
     ///
     /// # Errors
     /// The segment cannot be rolled.

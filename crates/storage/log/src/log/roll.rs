@@ -94,8 +94,8 @@ impl Log {
             self.create_marker()?;
         }
         self.begin_segment(self.end, now)?;
-        // Journal replay can recreate the folder and these files, so they do not force a file sync. It cannot recreate
-        // the marker.
+        // Journal replay can recreate the folder and these files, so they do not force a file sync. Replay cannot
+        // recreate the `UNLISTED` marker file.
         if could_use_journal && !self.unlisted {
             self.sync.allow_journal();
         }

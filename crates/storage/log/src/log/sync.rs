@@ -46,8 +46,8 @@ pub(super) struct SyncState {
 pub(super) enum WriteThrough {
     #[default]
     Earlier,
-    /// Since the files were last synced. Load alone then starts no write buffer, because the next write-through would
-    /// close that buffer again, and each buffer costs a sync.
+    /// Used since the last sync of the files began. A high append rate alone then starts no write buffer, because the
+    /// next write-through would close that buffer again, and each buffer costs a sync.
     Recently,
     Now,
 }
@@ -304,7 +304,8 @@ impl Synced {
     }
 
     /// Returns the error of a failed sync, attributed to the log directory `dir`. This is for a job whose log has been
-    /// closed, so that [`Log::finish_sync`] cannot be called.
+    /// closed, so that [`Log::finish_sync`] cannot be called. Returns `None` if the job only lacked the space or
+    /// descriptors for a flush, or if the path of a new log is obstructed ([`LogError::is_obstruction`]).
     pub fn into_error(self, dir: &Path) -> Option<LogError> {
         let Err(SyncError::Failed(source)) = self.result else { return None };
         if self.job.creates_files() && is_obstruction(&source) {

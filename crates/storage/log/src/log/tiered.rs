@@ -168,7 +168,8 @@ impl Log {
     }
 
     /// Durably removes all local records, and continues at the end of `remote`, which must be valid. The caller must
-    /// first lower the log's bounds, because a crash may leave an empty log that ends at its start.
+    /// first lower the offsets that `log-bounds` records for this log, because a crash may leave an empty log that ends
+    /// at its start offset.
     ///
     /// # Errors
     /// `DiskFull`, after which the log may be empty and end at its start; `Io`, after which the log is poisoned.

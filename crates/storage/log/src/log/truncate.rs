@@ -39,7 +39,8 @@ impl Log {
     /// appended after the truncation without verifying them.
     ///
     /// # Errors
-    /// `Io`; the log is poisoned, or else unchanged.
+    /// The log is poisoned, a batch is damaged, or a file operation fails. Afterwards the log is either poisoned or
+    /// unchanged.
     pub fn truncate_to(
         &mut self,
         end: Offset,
@@ -73,7 +74,7 @@ impl Log {
             return Ok(Some((truncation, self.flush_of_truncation())));
         }
         if end < self.start {
-            // Flush the write buffer first, since the marker file needs the folder to exist.
+            // Flush the write buffer first, since `set_unlisted` creates a marker file and needs the folder to exist.
             self.leave_journal()?;
             self.set_unlisted()?;
         }
@@ -142,7 +143,8 @@ impl Log {
     /// [`Log::truncate_to`].
     ///
     /// # Errors
-    /// `Io`; the log is poisoned.
+    /// The log is poisoned, or a file operation fails. The failure poisons the log, unless the disk was too full to
+    /// release the log from the journal.
     pub fn truncate_fully_and_start_at(
         &mut self,
         start: Offset,
@@ -162,8 +164,8 @@ impl Log {
         self.leave_journal()?;
         let retrying = self.files.retrying();
         let files = std::mem::replace(&mut self.files, retrying);
-        // A log that has outgrown being bare may have written an index without a checkpoint. It must not count as bare
-        // after it shrinks.
+        // A log that has grown too large to be bare (see `is_bare`) may have written an index without a checkpoint. The
+        // log must not count as bare again after a truncation shrinks it.
         self.checkpoint.has_files |= !self.is_bare() && !self.segments.is_empty();
         let result = action(self);
         self.files = files;

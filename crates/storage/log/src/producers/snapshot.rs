@@ -57,7 +57,8 @@ pub(super) fn decode(bytes: &[u8]) -> Option<ById> {
 }
 
 /// Reduces another cluster's snapshot to the transactions that are open below `end`. Their producers get the lowest
-/// epoch and no sequence number, because this cluster hands out the same ids. Returns `None` if it is damaged.
+/// epoch and no sequence number, because this cluster hands out the same ids. Returns `None` if the snapshot is
+/// damaged.
 pub fn only_open_transactions(bytes: &[u8], end: Offset) -> Option<Vec<u8>> {
     let mut entries = decode(bytes)?;
     entries.retain(|entry| {

@@ -104,7 +104,7 @@ struct Buffer {
     appends: Vec<Bytes>,
     /// The size of `appends` in bytes.
     len: usize,
-    /// The topic id for `partition.metadata`, until the log's folder and files exist.
+    /// While the log's folder and files do not exist yet: the topic id to write to `partition.metadata`.
     missing: Option<TopicId>,
     /// Whether all bytes are in the file, and the buffer accepts no more.
     is_closed: bool,
@@ -554,9 +554,9 @@ impl File for BufferedFile {
         let flushed = &mut *self.flushed.lock();
         self.buffer.lock().refuse_if_abandoned()?;
         let Err(error) = self.write_locked(&owner, flushed) else { return Ok(()) };
-        // Abandon the buffer only if its folder does not exist. Only a follower acknowledges such batches, and the
-        // log's bounds will show their loss. Batches for an existing folder may have no other copy, so the journal must
-        // keep them.
+        // Abandon the buffer only if its folder does not exist. Only a follower acknowledges batches of a log without a
+        // folder, and the offsets in `log-bounds` will reveal their loss. Batches for an existing folder may have no
+        // other copy, so the journal must keep them.
         if is_obstruction(&error) && self.is_missing() {
             // Some obstructions have no `ErrorKind` of their own. Report those as `AlreadyExists`, so that they are
             // still recognized.

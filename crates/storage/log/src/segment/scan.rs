@@ -35,8 +35,8 @@ impl ScanError {
     }
 }
 
-/// The headers of the batches in `[position, end)`. A batch that goes beyond `end` is an error. An old message has no
-/// such header, so all of it is read, verified and described.
+/// The headers of the batches in `[position, end)`. A batch that goes beyond `end` is an error. A v0 or v1 message has
+/// no batch header, so the scan reads and verifies the whole message, and builds a header for it.
 pub(crate) struct HeaderScan<'a> {
     file: &'a dyn File,
     position: u32,
@@ -165,8 +165,8 @@ impl<'a> BatchScan<'a> {
         Ok(Some((position, entry)))
     }
 
-    /// Verifies the next batch a chunk at a time, and returns the position after it. Returns `None` at the end, or if the
-    /// batch is damaged or cannot be read. The scan must not be used after that.
+    /// Verifies the next batch a chunk at a time, and returns the position after it. Returns `None` at the end, or if
+    /// the batch is damaged or cannot be read. The scan must not be used after it has returned `None`.
     pub(crate) fn skip_intact(&mut self) -> Option<u32> {
         let available = self.end.saturating_sub(self.position) as usize;
         self.fill(HEADER_LEN.min(available)).ok()?;

@@ -1,5 +1,5 @@
-//! Reads a remote segment sequentially, for CLI commands. A broker uses other readers, with a shared cache and
-//! read-ahead.
+//! Reads a remote segment sequentially, for CLI commands and to describe a segment that has no manifest. A broker
+//! serves clients with other readers, which have a shared cache and read-ahead.
 
 use bytes::{Bytes, BytesMut};
 use chronik_records::batch::{Entry, HEADER_LEN};

@@ -1,4 +1,4 @@
-//! The chunks of a log object: pieces of the segment of one size, each compressed and then encrypted, as configured.
+//! The chunks of a log object: fixed-size pieces of the segment, each compressed and then encrypted, as configured.
 
 use std::ops::Range;
 

@@ -91,7 +91,7 @@ impl Keys {
 }
 
 impl Envelope {
-    /// Decrypts the data key. `manifest` is the key of the object that holds it.
+    /// Decrypts the data key. `manifest` is the manifest's object key, for error messages.
     pub(super) fn open(&self, keys: Option<&Keys>, manifest: &str) -> Result<Cipher, Error> {
         let malformed = || Error::damaged(manifest, "its member `encryption` is malformed");
         let (id, encrypted) = self.data_key.rsplit_once(':').ok_or_else(malformed)?;

@@ -1,7 +1,8 @@
 //! Segments as objects in a store, in the layouts of Aiven's plugin and of Kafka's `LocalTieredStorage`.
 //!
-//! A [`Bucket`] needs no running node, so CLI commands use it too. It validates everything that it reads. Timeouts and
-//! retries are left to the store. `docs/design/object-stores.md` gives the reasons.
+//! A [`Bucket`] needs no running node, so CLI commands use it too. It validates the manifests that it reads, but the
+//! caller of [`OpenSegment::read`] must verify the batches. Timeouts and retries are left to the store.
+//! `docs/design/object-stores.md` gives the reasons.
 
 mod batches;
 mod cache;

@@ -33,7 +33,7 @@ impl Bucket {
     /// Opens a segment. That takes one request for its manifest, unless it is cached or the layout has none.
     ///
     /// # Errors
-    /// The store fails, or the objects that describe the segment are missing or damaged.
+    /// The store fails, the segment's manifest is missing or damaged, or no configured key pair decrypts its data key.
     pub async fn open(&self, segment: &RemoteSegment) -> Result<OpenSegment, Error> {
         let (prefix, name) = names::of_segment(&self.options.layout, segment);
         let stem = format!("{prefix}{name}");

@@ -109,7 +109,8 @@ impl Segments {
         self.finished.values()
     }
 
-    /// Returns the finished segments whose objects belong to another cluster, by their first offset.
+    /// Returns the finished segments that have an origin (another cluster's topic, or a deleted topic of this cluster),
+    /// by their first offset.
     pub fn restored(&self) -> impl Iterator<Item = &Arc<RemoteSegment>> {
         self.finished().filter(|segment| segment.origin.is_some()).take(self.restored)
     }

@@ -173,7 +173,8 @@ impl Task {
         };
         let size = u64::from(at.span.segment.size_bytes);
         let (range_bytes, _) = self.until(|memory| memory.sizes(self.id)).await;
-        // A small segment is one range. It is opened with its download, so that many are opened at a time.
+        // A small segment is one range. Leave opening it to its download, so that the manifests of many small segments
+        // are fetched in parallel.
         if at.open.is_none() && (at.position > 0 || size > range_bytes * 3 / 2) {
             let open = self.readers.open(&at.span.segment).await;
             at.open = Some(open.map_err(|failure| (at.span.clone(), failure))?);

@@ -2,9 +2,9 @@
 //!
 //! Memory is reserved before a download, and free again once its batches have been sent. A client's *allowance* is
 //! about what it has consumed in the last ten seconds, up to an equal share of the memory. A reader for which a client
-//! is waiting queues for memory. A reader that only reads ahead gets memory only if no queued reader is waiting for it.
-//! Unread batches are dropped only when their reader is idle, or when they have stayed unread for seconds while a
-//! client has nothing to read.
+//! is waiting queues for memory. A reader that only reads ahead gets memory only if no queued reader needs that memory.
+//! A shortage of memory drops unread batches only when they have stayed unread for seconds while a client has nothing
+//! to read. A reader that is closed for another reason, such as being idle, drops its batches too.
 //!
 //! A reader that queues holds no reservation, and partial batches take at most a quarter of the memory, so readers
 //! cannot deadlock.
@@ -291,7 +291,7 @@ impl Memory {
     pub(super) fn sizes(&self, id: u64) -> Option<(u64, u64)> {
         let reader = self.readers.get(&id)?;
         let account = &self.accounts[&reader.client];
-        // A range should not take the quota of more than a second.
+        // A range should not be larger than what the rate quota allows in one second.
         let allowance = self.allowance(account).min(self.limits.rate_max.unwrap_or(u64::MAX));
         let progress = if reader.is_sequential { reader.progress } else { 0 };
         let range = (4 * progress).min(allowance / (2 * account.readers).min(RANGES_PER_ALLOWANCE));

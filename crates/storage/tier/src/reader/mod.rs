@@ -39,8 +39,8 @@ pub use time::Search;
 /// The most manifests and the most indexes that are loaded at a time.
 const MANIFEST_LANES: usize = 64;
 const INDEX_LANES: usize = 16;
-/// The interval between two sweeps of the readers. It is shorter while a rate quota applies, since readers may be
-/// waiting for it.
+/// The interval between two sweeps of the readers. The interval is shorter while a rate quota applies, since readers
+/// may be waiting for the quota to refill.
 const SWEEP: Duration = Duration::from_secs(1);
 const SWEEP_WITH_QUOTA: Duration = Duration::from_millis(100);
 

@@ -25,7 +25,7 @@ pub(super) struct Piece {
     pub(super) start: Offset,
     pub(super) end: Offset,
     pub(super) bytes: Bytes,
-    /// For each batch, the offset and the position after it.
+    /// For each batch, its end offset (exclusive) and its end position in `bytes`.
     pub(super) batches: Vec<(Offset, u32)>,
     /// Whether the next piece is of another segment, or local.
     pub(super) is_last: bool,
@@ -125,7 +125,7 @@ impl Splitter {
             let left = u64::from(self.span.segment.size_bytes).saturating_sub(self.position);
             let entry = match Entry::parse(rest) {
                 Err(BatchError::Truncated { needed, .. }) if (rest.len() as u64) < left => {
-                    // An old message may be shorter than the header that is asked for.
+                    // If the parser only asks for a batch header, that is no damage: a v0 or v1 message may be shorter.
                     if needed > HEADER_LEN && needed as u64 > left {
                         return Err(format!("a batch of {needed} bytes goes beyond the end of the segment"));
                     }

@@ -93,7 +93,7 @@ pub(super) fn cut(segment: &RemoteSegment, end: Offset) -> Option<RemoteSegment>
 /// Leaves out each segment that later uploads cover, then each that lies within another, and sorts the rest.
 pub(super) fn reduce(mut segments: Vec<RemoteSegment>) -> Vec<RemoteSegment> {
     segments.sort_unstable_by_key(|segment| Reverse((segment.event_time, segment.id)));
-    // The ends of ranges that do not touch, by their starts.
+    // The offsets that the later uploads cover, as disjoint ranges: a map from start to end.
     let mut covered: SortedMap<Offset, Offset> = SortedMap::new();
     segments.retain(|segment| {
         let mut start = segment.start;

@@ -113,7 +113,7 @@ impl Rebuild {
     }
 }
 
-/// Returns the records that enter a segment whose objects exist.
+/// Returns the records that add a segment to the catalog. Its objects must already exist.
 pub(super) fn addition(segment: &RemoteSegment, now: Millis) -> Vec<Record> {
     let entry = RemoteSegment {
         broker: NodeId::NONE,
@@ -125,7 +125,7 @@ pub(super) fn addition(segment: &RemoteSegment, now: Millis) -> Vec<Record> {
     vec![Record::Segment(entry), finish]
 }
 
-/// Returns the records that remove a segment whose objects are not this cluster's.
+/// Returns the records that remove a segment from the catalog without deleting its objects.
 pub(super) fn removal(segment: &RemoteSegment, now: Millis) -> Vec<Record> {
     let steps = [SegmentState::DeleteStarted, SegmentState::DeleteFinished];
     steps.map(|state| Record::update(segment, state, NodeId::NONE, now)).into()

@@ -1,9 +1,9 @@
 //! The state that a restore needs besides the segments' manifests: topics and groups with their settings, log start
 //! offsets, and the offsets of groups.
 //!
-//! Each broker saves what it knows. Every part carries a version, and [`Saved::merge`] keeps the highest, so neither
-//! the order of writes nor a deposed writer matters. The encoding is JSON in a zstd frame with a checksum; readers
-//! ignore members that they do not know.
+//! Each broker saves what it knows. [`Saved::merge`] keeps the highest version of the topics and of each shard's
+//! offsets, and the highest log start offset of each partition, so neither the order of writes nor a deposed writer
+//! matters. The encoding is JSON in a zstd frame with a checksum; readers ignore members that they do not know.
 
 use std::fmt::Display;
 use std::io::{Read, Write};
@@ -43,7 +43,8 @@ impl TryFrom<String> for Id {
 /// What one broker has saved, or the merge of several.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Saved {
-    /// When it was saved, in milliseconds since the epoch. A recovery takes start offsets from the latest state.
+    /// When it was saved, in milliseconds since the epoch. After a quorum recovery, a topic's start offsets are taken
+    /// from the latest saved state that has the topic.
     pub time: i64,
     pub topics: Topics,
     /// The partitions of tiered topics that do not begin at 0 or were restored, by topic and index.
@@ -60,7 +61,7 @@ pub struct Saved {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Topics {
     pub version: i64,
-    /// The brokers' values of the topic settings that decide which records are taken and kept.
+    /// The brokers' defaults for the topic settings that decide which records are accepted and retained.
     pub defaults: SortedMap<String, String>,
     pub all: SortedMap<Id, SavedTopic>,
     /// The settings of each group that has any.
@@ -109,7 +110,7 @@ pub struct SavedPartition {
     pub ancestors: Vec<Ancestor>,
 }
 
-/// A topic of another cluster from which a partition was restored, up to `end`.
+/// A topic from which a partition was restored or undeleted, up to the offset `end`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ancestor {
     pub prefix: String,
@@ -195,7 +196,8 @@ impl Saved {
         *known != before
     }
 
-    /// Keeps the later version of each part. The result does not depend on the order.
+    /// Keeps the later version of the topics and of each shard's offsets, and each partition's higher start offset. The
+    /// result does not depend on the order.
     pub fn merge(&mut self, other: Saved) {
         self.time = self.time.max(other.time);
         if other.topics.version > self.topics.version {

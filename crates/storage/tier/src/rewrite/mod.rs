@@ -15,7 +15,7 @@ use crate::{Lineage, RemoteSegment, Segments, Span};
 
 /// The maximum number of segments that are merged into one. This bounds the number of store requests per merge.
 const INPUTS_MAX: usize = 64;
-/// A merged segment spans at most this share of the topic's retention, by time and by size.
+/// A merged segment spans at most the topic's retention divided by this number, by time and by size.
 const RETENTION_DIVISOR: u64 = 10;
 const WINDOW_MS_MAX: u64 = 86_400_000;
 
@@ -135,7 +135,8 @@ fn can_follow(spans: &[Span], from: usize, at: usize) -> bool {
     spans[at - 1].end == spans[at].start && spans[at].end.0 - spans[from].start.0 <= i64::from(i32::MAX)
 }
 
-/// Returns the first part of `run` in which no span has more than half of the bytes.
+/// Returns the first part of `run` that has at least two spans, ends at a segment's end, and in which no span has more
+/// than half of the bytes.
 fn balanced(spans: &[Span], run: Range<usize>) -> Option<Range<usize>> {
     let run = run.start..run.rev().find(|&at| is_whole(&spans[at]))? + 1;
     if run.len() <= 1 {

@@ -1,4 +1,5 @@
-//! An idempotent or transactional producer. A cycle writes one batch to each partition of a topic or a schedule.
+//! An idempotent or transactional producer. A cycle writes one batch to each partition of one topic, which may be
+//! a schedule.
 //!
 //! A batch that gets no response or a retriable error is resent in the next cycle. After any other failure, and after
 //! every failure in a transaction, the producer initializes again, which aborts any open transaction.

@@ -45,7 +45,7 @@ enum Basis {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Found {
     Record(Millis),
-    /// There is no committed record below this offset.
+    /// There is no committed record between the start of the read and this offset.
     NothingBelow(Offset),
     Failure,
 }

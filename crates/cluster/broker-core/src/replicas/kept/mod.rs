@@ -149,7 +149,8 @@ impl Reconcile {
             !state.is_kept(**id) || state.topic(kept.successor).is_some()
         };
         let permit = |(&id, kept): (&TopicId, &KeptLogs)| {
-            // This run has seen neither the topic nor its deletion, so the metadata may be older than both.
+            // A topic is unknown if this run has seen neither the topic nor its deletion. The metadata may then be
+            // older than both.
             let is_unknown = kept.successor == id && state.topic(id).is_none();
             Some((
                 id,

@@ -1,6 +1,6 @@
 //! Removes the kept logs of deleted topics early: when they exceed `chronik.topic.undelete.bytes`, and before a disk is
-//! full. Under the size limit, the topics that were deleted first are kept. When a disk is filling up, the largest
-//! topic is removed first, so that the fewest topics are lost.
+//! full. When the size limit is exceeded, the topics that were deleted first keep their logs, as far as they fit. When
+//! a disk is filling up, the largest topic is removed first, so that the fewest topics are lost.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::replicas::{Replicas, deletion};
 
 /// The interval between checks, while any topic is kept.
 const INTERVAL: Duration = Duration::from_millis(500);
-/// Kept logs leave a tenth of a disk free, or this much if that is less.
+/// Kept logs are removed when a disk's free space is below both this and a tenth of the disk's size.
 const HEADROOM_BYTES: u64 = 5 << 30;
 /// The headroom at startup. It is small, because the node does not know yet which logs an undelete needs.
 const START_HEADROOM_BYTES: u64 = 16 << 20;
@@ -27,7 +27,7 @@ impl KeptLogs {
     }
 }
 
-/// Enforces the bounds for as long as the node runs.
+/// Enforces the size limit and the disks' headroom for as long as the node runs.
 pub(crate) async fn watch_space(replicas: Arc<Replicas>) {
     let cluster = &replicas.cluster;
     loop {
@@ -66,7 +66,7 @@ pub(crate) fn make_room_to_start(dir: &LogDir, kept: &mut Vec<PathBuf>) -> Resul
     Ok(())
 }
 
-/// Enforces the bounds once. Blocks.
+/// Enforces the size limit and the disks' headroom once. Blocks.
 pub(crate) fn enforce(replicas: &Replicas) {
     let bytes_max = replicas.cluster.config().undelete.bytes_max;
     let now = replicas.cluster.env.elapsed();

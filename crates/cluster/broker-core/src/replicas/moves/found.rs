@@ -4,7 +4,7 @@
 //! exception: if the metadata assigns the replica to the future log's directory and the original is gone, the future
 //! log becomes the replica. Kafka leaves this state, because it reports the new directory shortly before it switches
 //! (`LogManager.recoverAbandonedFutureLogs`). A Chronik follower that replaces its log with a second copy relies on the
-//! same rule.
+//! same rule. The future log of an unfinished move by Chronik never becomes the replica.
 
 use std::path::PathBuf;
 use std::sync::Arc;

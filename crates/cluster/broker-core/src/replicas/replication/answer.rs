@@ -20,8 +20,9 @@ use super::fetcher::{Fetcher, Followed};
 use super::skip::Skip;
 use super::{ByKey, Key, Keys, lag_max};
 
-/// The most bytes per round that an ordinary fetcher appends for replicas that are not in sync. The rest is left to the
-/// catch-up fetcher, because producers wait for the ordinary one.
+/// Once a round of an ordinary fetcher has received this many bytes for replicas that are not in sync, further backlogs
+/// are left to the catch-up fetcher, because producers wait for the ordinary one. A replica that has come back from
+/// the catch-up fetcher is exempt.
 const BACKLOG_BYTES_MAX: usize = 256 << 10;
 /// A lagging replica's records count as a backlog from this size on. Fewer bytes are handled like any other append.
 const BACKLOG_BYTES_MIN: usize = 8 << 10;
@@ -142,7 +143,8 @@ impl Fetcher {
                 }
                 if self.inbox.is_catch_up() && self.followed.get(&key).is_some_and(|one| one.is_in_sync) {
                     // Handing a partition back restarts its stream, which costs round trips. A busy partition would
-                    // fall behind in that time unless it is in the ISR, so until then it may stay here.
+                    // fall behind in that time unless it is in the ISR, so it may stay with the catch-up fetcher until
+                    // it has joined the ISR.
                     let may_stay = is_streamed && !self.is_in_isr(key);
                     if may_stay { &mut round.joining } else { &mut round.leaving }.insert(key);
                 }

@@ -23,8 +23,8 @@ use crate::replicas::Replicas;
 
 /// The interval between the rounds in which replicas note that they are in sync.
 const NOTE_INTERVAL: Duration = Duration::from_secs(1);
-/// How many times per `delete.retention.ms` a replica records that it is in sync. An absence may therefore be
-/// overestimated by that fraction of the retention.
+/// How many times per `delete.retention.ms` a replica records that it is in sync. The time for which it was out of sync
+/// may therefore be overestimated by that fraction of the retention.
 const NOTES_PER_RETENTION: i64 = 16;
 
 impl Fetcher {
@@ -64,7 +64,8 @@ impl Fetcher {
         Ok(())
     }
 
-    /// Whether `min.insync.replicas` other replicas are in sync, so that this one may discard its log.
+    /// Whether `min.insync.replicas` other replicas are in sync, so that this one may discard its log. False while this
+    /// broker may be fenced.
     pub(super) fn is_dispensable(&self, key: Key, partition: &Partition) -> bool {
         let cluster = &self.replicas.cluster;
         let image = cluster.image();

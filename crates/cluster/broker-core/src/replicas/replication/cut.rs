@@ -1,9 +1,10 @@
-//! Handles a follower whose log has diverged from its leader's: truncates it there, or restarts it at the leader's log
-//! start offset. A truncation saves the removed batches if the disk has room
+//! Handles a follower whose log has diverged from its leader's: truncates the log where it diverges, or restarts it at
+//! the leader's log start offset. A truncation saves the removed batches if the disk has room
 //! ([`chronik_replica::partition::PendingTruncation`]).
 //!
-//! Saving them may take long, so truncations run concurrently with fetching; only their own partitions are paused. Each
-//! fetcher runs one group of them at a time, which shares its syncs ([`chronik_replica::truncation`]).
+//! Saving the batches may take long, so truncations run concurrently with fetching; only their own partitions are
+//! paused. Each fetcher runs one group of truncations at a time, and those of a group share their syncs
+//! ([`chronik_replica::truncation`]).
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -108,7 +109,8 @@ impl Fetcher {
     /// Handles finished truncations and resumes fetching their partitions.
     pub(super) fn on_truncated(&mut self, outcome: TruncationOutcome) {
         // Any other queued truncation of these partitions was computed from the old log, so drop it. Report it as
-        // finished, because it may belong to a later leader epoch, in which the partition is paused until it ends.
+        // finished, because it may belong to a later leader epoch, and the partition would otherwise stay paused in
+        // that epoch.
         let truncated: SortedSet<Key> = outcome.iter().map(|((key, _), _)| *key).collect();
         let (outdated, waiting) =
             self.truncations.waiting.drain(..).partition(|(key, _)| truncated.contains(key));

@@ -64,7 +64,7 @@ impl DirectoryReports {
         waiting.replicas.is_empty() && !waiting.is_in_flight
     }
 
-    /// Completes when the controller has acknowledged all assignments. Call this before
+    /// Completes the next time that the last outstanding assignment is acknowledged or dropped. Call this before
     /// [`DirectoryReports::is_settled`], so that no update is missed.
     pub(crate) fn settled(&self) -> Arc<Wait> {
         self.settled.next()

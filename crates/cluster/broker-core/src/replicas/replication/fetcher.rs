@@ -101,7 +101,7 @@ pub(super) struct Followed {
     is_held_up: bool,
     failures: u32,
     /// How often skipping the remote records has failed. After a few failures the follower copies them instead, if it
-    /// can.
+    /// can. A successful attempt sets this to the limit, so that the follower does not skip by choice again.
     pub(super) failed_skips: u32,
     /// Whether the log reaches the leader's last reported high watermark.
     pub(super) is_in_sync: bool,
@@ -201,8 +201,8 @@ impl Fetcher {
     async fn receive(&mut self, response: FetchResponse, round: &mut Round) {
         let epoch = self.in_flight.pop_front().map_or(0, |request| request.session_epoch);
         self.failures = 0;
-        // Count the leader as reachable only if it has applied a newer request. A leader that our requests no longer
-        // reach still answers those that it holds.
+        // In a stream, count the leader as reachable only if it has applied a newer request. A leader that our requests
+        // no longer reach still answers those that it holds.
         let applied_before = std::mem::replace(&mut self.applied_epoch, response.stream_epoch);
         if response.stream_epoch <= 0 || response.stream_epoch != applied_before {
             self.replicas.cluster.health.responsive.lock().insert(self.leader());

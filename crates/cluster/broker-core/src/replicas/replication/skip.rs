@@ -50,7 +50,7 @@ pub(super) struct Skip {
     /// The follower's log end offset.
     pub(super) end: Offset,
     pub(super) leader_start: Offset,
-    /// Whether the leader cannot serve the offset.
+    /// Whether the follower must skip, because the leader no longer has the fetch offset on disk.
     pub(super) is_needed: bool,
 }
 

@@ -125,7 +125,7 @@ pub fn all(replicas: &Replicas) -> Vec<Stall> {
     replicas.replication.inboxes().iter().filter_map(|inbox| stall_of(replicas, inbox)).collect()
 }
 
-/// Logs when a stall begins and when it ends, for as long as the node runs.
+/// Logs when a stall begins and when it ends, and wakes the consumers of stalled followers. Runs as long as the node.
 pub(super) async fn watch(replicas: Arc<Replicas>) {
     loop {
         replicas.cluster.env.sleep(CHECK_INTERVAL).await;

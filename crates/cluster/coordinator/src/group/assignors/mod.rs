@@ -17,7 +17,8 @@ pub(in crate::group) type Assignment = SortedMap<TopicId, Vec<PartitionIndex>>;
 /// A member, as an assignor sees it.
 #[derive(Clone, Debug, Default)]
 pub(in crate::group) struct Subscriber {
-    /// The instance id of a static member. It keeps the member's position when it rejoins under a new member id.
+    /// The instance id of a static member. `range` orders members by it, so a member that rejoins under a new member id
+    /// keeps its position.
     pub(in crate::group) instance_id: Option<Name>,
     /// The existing topics that the member subscribes to, sorted.
     pub(in crate::group) topics: Vec<TopicId>,

@@ -1,7 +1,8 @@
 //! The `uniform` assignor (`UniformAssignor`): balances as evenly as the subscriptions allow, and moves few partitions.
 //!
-//! Members keep their partitions, up to an even share. Each free partition goes to the least loaded member. If
-//! subscriptions differ, partitions then move from more loaded to less loaded members until no move helps.
+//! Members keep their partitions; if all have the same subscription, only up to an even share. Each free partition goes
+//! to the least loaded member. If subscriptions differ, partitions then move from more loaded to less loaded members
+//! until no move helps.
 //!
 //! Members and topics are numbered in the order of their ids, so that a set of topics can be a bit set.
 
@@ -136,8 +137,9 @@ fn balance(members: &mut [Member], topics: usize) {
     let held = |member: &Member| Topics::new(topics, member.owned.iter().map(|(topic, _)| *topic));
     let mut held: Vec<Topics> = members.iter().map(held).collect();
     let subscribes = |at: &usize| members[*at].subscribed.0.iter().any(|word| *word != 0);
-    // The sets hold (load, member). A member is `stuck` if no less loaded member subscribes to any of its topics. It
-    // becomes a giver again once such a subscriber has given a partition away.
+    // The sets hold (load, member). A member is `stuck` if none of the members with at least two partitions fewer
+    // subscribes to a topic that it holds. It becomes a giver again once a subscriber of such a topic has given a
+    // partition away.
     let mut takers: SortedSet<(usize, usize)> =
         (0..members.len()).filter(subscribes).map(|at| (members[at].owned.len(), at)).collect();
     let mut givers = takers.clone();

@@ -1,8 +1,8 @@
 //! The offsets that a mirror copies from its source (docs/design/mirror-following.md).
 //!
-//! A copied offset is stored with the flag `is_copied`. A group *follows* the source in a topic, which lets the mirror
-//! overwrite its offsets, until it commits an offset of its own there. So any coordinator can tell from the records
-//! alone which offsets may be replaced. A share group has one [`SetBy`] for all its topics.
+//! A copied offset is stored with the flag `is_copied`. A group *follows* the source in a topic until the group commits
+//! an offset of its own in that topic. While it follows, the mirror may overwrite its offsets. So any coordinator can
+//! tell from the records alone which offsets may be replaced. A share group has one [`SetBy`] for all its topics.
 
 use chronik_config::MirrorState;
 use chronik_types::permit::Reason;
@@ -148,7 +148,8 @@ impl<T> GroupShard<T> {
     }
 
     /// Moves committed offsets that are beyond the end of their partition back to that end. Offsets that were committed
-    /// before a failback are marked as copied, so that they follow the source again.
+    /// before a failback are marked as copied, so that they follow the source again. Empty share groups that read these
+    /// topics are marked as following too.
     pub(in crate::group) fn rewind_offsets(
         &mut self,
         at: &EventContext<'_>,

@@ -20,7 +20,8 @@ use crate::group::{GroupShard, Offsets};
 use crate::view::EventContext;
 
 impl<T> GroupShard<T> {
-    /// Expires the offsets of some groups, and schedules the next step or the next check.
+    /// Expires the offsets of as many groups as one tick allows. Schedules another tick if groups remain, and otherwise
+    /// the next periodic check.
     pub(in crate::group) fn expire_offsets(&mut self, at: &EventContext<'_>) {
         if self.expiring.is_empty() {
             self.expiring = self.group_ids();
@@ -62,7 +63,7 @@ impl<T> GroupShard<T> {
 
     /// Returns what a check of all groups would delete now.
     pub(in crate::group) fn pending_expiries(&self, at: &EventContext<'_>) -> Vec<Deletion> {
-        // Use `date`, the later of the two wall-clock times, so that the list has everything that may expire.
+        // Check against `date`, which is never before `expiry_time`, so that the list has everything that may expire.
         let at = &EventContext { expiry_time: at.date, ..*at };
         let mut pending = Vec::new();
         for (name, _) in

@@ -241,7 +241,7 @@ impl<T> GroupShard<T> {
                 answer.skip_assignment = skips && is_leader;
                 if !skips {
                     // Clients that cannot skip assignment get the previous leader id, so that a rejoining leader does
-                    // not compute one.
+                    // not compute an assignment.
                     answer.leader = leader_before.unwrap_or_else(|| "".into());
                 }
                 let token = group.members.get_mut(&id).and_then(|member| member.joining.take());

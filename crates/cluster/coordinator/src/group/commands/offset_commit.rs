@@ -144,8 +144,8 @@ impl<T> GroupShard<T> {
     }
 }
 
-/// Whether `text` is longer than `max` UTF-16 code units, which is how Kafka measures it. A string never has more code
-/// units than UTF-8 bytes, so a short one need not be encoded.
+/// Whether `text` is longer than `max` UTF-16 code units, which is how Kafka measures it, or too long for a record. A
+/// string never has more code units than UTF-8 bytes, so a short one need not be encoded.
 fn is_too_long(text: &str, max: usize) -> bool {
     text.len() > TEXT_BYTES_MAX || (text.len() > max && text.encode_utf16().nth(max).is_some())
 }

@@ -103,7 +103,7 @@ fn committed(partition_index: PartitionIndex, value: &OffsetValue) -> OffsetFetc
     }
 }
 
-/// Returns the OffsetFetch answer for a partition that has no committed offset, or an error.
+/// Returns the OffsetFetch answer for a partition that has no committed offset or has an error.
 pub fn no_offset(partition_index: PartitionIndex, error_code: ErrorCode) -> OffsetFetchResponsePartitions {
     OffsetFetchResponsePartitions {
         partition_index,

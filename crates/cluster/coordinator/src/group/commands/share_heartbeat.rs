@@ -2,8 +2,8 @@
 //! receives its epoch and assignment.
 //!
 //! A heartbeat starts the initialization of subscribed partitions that have no state. If it carries a subscription, its
-//! response is held until that is done, so that a new member gets partitions with its first response. A member that
-//! is still waiting for its first partitions is given a short heartbeat interval.
+//! response is held until that is done, for at most [`HOLD_MS`], so that a new member gets partitions with its first
+//! response. A member that is still waiting for its first partitions is given a short heartbeat interval.
 
 use std::cell::OnceCell;
 

@@ -2,7 +2,7 @@
 //! DeleteGroups. Each records its intent, runs a [`ShareJob`], and is answered when that has ended.
 //!
 //! If the share coordinator is unavailable, the whole request fails with `COORDINATOR_NOT_AVAILABLE`, so that clients
-//! repeat it. A group is deleted only after all of its state.
+//! repeat it. A group is deleted only after all of its state has been deleted.
 
 use chronik_config::MirrorState;
 use chronik_types::{ErrorCode, Name, Offset, SortedMap, SortedSet, TopicId};
@@ -41,9 +41,9 @@ impl<T> GroupShard<T> {
         token: T,
     ) {
         let name = &request.group_id;
-        // If a mirror copies this group's offsets, it continues after this reset, unless a cut-over has moved the
-        // topics here. An operator may set up the same group in both clusters, and the local group must still get the
-        // source's progress.
+        // If a mirror copies this group's offsets, the copying continues after this reset, unless a cut-over has moved
+        // the topics here. An operator may set up the same group in both clusters, and the local group must still get
+        // the source's progress.
         let has_moved =
             |topic: &Name| at.view.mirrored(topic).is_some_and(|of| of.state == MirrorState::Moved);
         let follows =

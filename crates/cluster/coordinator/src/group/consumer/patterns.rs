@@ -19,7 +19,7 @@ const REFRESH_PAUSE_MS: i64 = 10_000;
 /// The maximum number of already resolved patterns that one heartbeat refreshes. Later heartbeats refresh the rest.
 const REFRESHES_MAX: usize = 4;
 
-/// Checks that a new pattern is valid, and can be matched against the names of all topics.
+/// Checks that a new pattern is valid and, if `visible` is given, not too expensive to match against all topic names.
 pub(in crate::group) fn check_pattern(
     pattern: &Name,
     view: &dyn View,
@@ -47,9 +47,9 @@ fn matching(pattern: &str, view: &dyn View, visible: &Visible) -> Result<Vec<Nam
 }
 
 /// Updates the group's resolved patterns: resolves new ones, deletes unused ones, and refreshes known ones after a
-/// change of topics or after `interval_ms`. Resolving needs `visible`, the topics that the heartbeating regex
-/// subscriber may describe; without it, only unused patterns are deleted. Returns whether the subscribed topics may
-/// have changed.
+/// change of topics or ACLs, or after `interval_ms`. Resolving needs `visible`, the topics that the heartbeating regex
+/// subscriber may describe; without it, only unused patterns are deleted. Returns whether a new pattern was resolved,
+/// or a known one now matches other topics.
 pub(in crate::group) fn refresh_patterns(
     draft: &mut Draft<'_, Consumer>,
     at: &EventContext<'_>,

@@ -1,4 +1,5 @@
-//! The target assignment, which the group's assignor computes whenever the group epoch has advanced.
+//! The target assignment, which the group's assignor computes after the group epoch has advanced, at most once per
+//! assignment interval.
 
 use chronik_config::GroupConfig;
 use chronik_types::{Name, SortedMap};

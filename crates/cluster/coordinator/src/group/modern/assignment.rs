@@ -95,8 +95,8 @@ impl Assignments {
 
 impl<T> GroupShard<T> {
     /// Computes the target assignment for the group epoch with `assign`: at once if the group is small, and otherwise
-    /// as a job. Does nothing if a job is already running. `extra_size` is the size of the assignor's input besides
-    /// members, topics and partitions.
+    /// as a job. Does nothing while a job is running, or for [`RETRY_MS`] after a result that was too large.
+    /// `extra_size` is the size of the assignor's input besides members, topics and partitions.
     pub(in crate::group) fn assign_target<P: Policy>(
         &self,
         at: &EventContext<'_>,
@@ -123,7 +123,8 @@ impl<T> GroupShard<T> {
             return draft.set_target_epoch(epoch, at.date.0);
         }
         if group.target_epoch == 0 {
-            // A member with epoch 0 would look as if it were still joining, so epoch 1 gets the empty assignment.
+            // The group has no target yet, and a member with epoch 0 would look as if it were still joining. So give
+            // epoch 1 an empty target now, and let the job compute the target of a later epoch.
             if let Some(value) = group.epoch_value().filter(|value| value.epoch < 2) {
                 draft.set(Record::Epoch(Some(GroupEpoch { epoch: 2, ..value })));
             }

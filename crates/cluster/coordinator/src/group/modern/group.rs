@@ -133,7 +133,8 @@ pub(in crate::group) struct Group<P: Policy> {
     pub(in crate::group) extra: P::Extra,
     /// The epoch of the target assignment.
     pub(in crate::group) target_epoch: i32,
-    /// The wall-clock time at which the target assignment was computed; 0 if unknown.
+    /// The wall-clock time at which the target assignment was computed; 0 if unknown. In a share group that follows a
+    /// mirror, this holds a `SetBy` mark instead.
     pub(in crate::group) target_timestamp: i64,
     /// The target assignment of each member.
     pub(in crate::group) target: SortedMap<Name, Arc<Partitions<P::Key>>>,

@@ -22,8 +22,8 @@ pub(in crate::group) struct Sender<'a, K> {
 }
 
 impl<P: Policy> Draft<'_, P> {
-    /// Looks up the member and validates its epoch. A joining member is new, or replaces the previous member with its
-    /// instance id.
+    /// Looks up the member and validates its epoch. A joining member is new, rejoins under its member id, or replaces
+    /// the previous holder of its instance id.
     pub(in crate::group) fn find_member(
         &mut self,
         sender: &Sender<'_, P::Key>,

@@ -77,8 +77,8 @@ pub(in crate::group) trait Policy:
     fn is_exclusive(key: &Self::Key) -> bool;
 
     /// Returns the key of a lesser role for the same partitions, such as standby for an active task. A member keeps a
-    /// partition in the lesser role while it waits to get it under `key`, and gets the lesser role as soon as it starts
-    /// to revoke the partition. That lets a streams member keep a task's state open.
+    /// partition in the lesser role while it waits to get it under `key`, and, if its target has the lesser role, gets
+    /// that role as soon as it starts to revoke the partition. That lets a streams member keep a task's state open.
     fn lesser_role(_key: &Self::Key) -> Option<Self::Key> {
         None
     }

@@ -1,6 +1,6 @@
 //! Reconciles a member with its target assignment (`CurrentAssignmentBuilder`). The member first revokes the partitions
-//! that it must give up. Only after it confirms that does it get new partitions, and only those that no other member
-//! owns. So no exclusive partition ever has two owners.
+//! that it must give up. It gets new partitions only after it has confirmed the revocation, and only those that no
+//! other member owns. So no exclusive partition ever has two owners.
 
 use chronik_types::{Name, PartitionIndex};
 

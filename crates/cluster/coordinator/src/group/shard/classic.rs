@@ -1,7 +1,8 @@
 //! The in-memory state of a classic group (`ClassicGroup`): its generation, members and parked requests.
 //!
-//! The group is written to the log only when a generation has its assignments, or when the group becomes empty. On
-//! load, the state is rebuilt from that record. Requests are handled in `commands`.
+//! The group is written to the log when it is created or converted from a consumer group, when a generation has its
+//! assignments, when a static member is replaced without a rebalance, and when the group becomes empty. On load, the
+//! state is rebuilt from the latest record. Requests are handled in `commands`.
 
 use bytes::Bytes;
 use chronik_types::{ErrorCode, Millis};

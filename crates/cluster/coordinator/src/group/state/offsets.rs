@@ -5,7 +5,7 @@ use chronik_types::{Name, SortedMap};
 
 use crate::group::records::OffsetValue;
 
-/// Committed offsets by topic and partition. Never empty in the state, where a group without offsets has no entry.
+/// Committed offsets by topic and partition. `GroupState` has no entry for a group without offsets.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Offsets(SortedMap<Name, SortedMap<PartitionIndex, OffsetValue>>);
 

@@ -102,7 +102,8 @@ pub(super) fn task_offsets(reported: &[TaskOffset], layout: &Layout) -> Result<T
     Ok(offsets)
 }
 
-/// Merges the request into the member's metadata. Fields that the request omits keep their values.
+/// Merges the request into the member's metadata. Fields that the request omits keep their values, except that a join
+/// without an endpoint clears the endpoint.
 pub(super) fn updated_metadata(
     before: &StreamsMemberValue,
     request: &StreamsHeartbeat,

@@ -1,9 +1,9 @@
 //! The first command of a newly active controller: bootstrap a new cluster, or take over an existing one
 //! (`org.apache.kafka.controller.ActivationRecordsGenerator`, KIP-868).
 //!
-//! An empty log gets the bootstrap records in one metadata transaction: the feature levels and users chosen at format
-//! time and, if eligible leader replicas (ELR) are enabled, the cluster-wide `min.insync.replicas` that ELR depends on.
-//! A metadata transaction that a previous leader left open is aborted.
+//! An empty log gets the bootstrap records, in one metadata transaction if the metadata version supports that: the
+//! feature levels and users chosen at format time and, if eligible leader replicas (ELR) are enabled, the cluster-wide
+//! `min.insync.replicas` that ELR depends on. A metadata transaction that a previous leader left open is aborted.
 
 use chronik_config::{NoOverrides, TopicConfig};
 use chronik_types::SortedMap;

@@ -30,9 +30,11 @@ use crate::records::{Name, ProducerIdsRecord, RemoveAccessControlEntryRecord};
 
 /// How long an operator's [`Action::AcceptGaps`] stays in effect.
 const GAPS_ACCEPTED_MS: i64 = 24 * 3_600_000;
-/// A cluster that mirrors counts its producer ids from a multiple of this, so that they differ from every source's.
+/// A cluster that mirrors counts its producer ids from a random multiple of this, so that they are very unlikely to
+/// collide with a source's.
 const PRODUCER_ID_STEP: i64 = 1 << 36;
-/// Producer ids stay below 2^53, which JavaScript's numbers hold exactly.
+/// The number of multiples of [`PRODUCER_ID_STEP`] to choose from. It keeps producer ids below 2^53, so that
+/// JavaScript's numbers hold them exactly.
 const PRODUCER_ID_STEPS: u128 = (1 << 17) - 1;
 /// When mirroring of a topic ends, its leader epoch skips a random number of epochs: at most the remaining epochs
 /// divided by this number. The epochs then last for about 2,000 failovers.
@@ -403,7 +405,7 @@ impl<'a> Planner<'a> {
             from: from_ms.filter(|ms| *ms > 0).map(Millis),
             began_late: began_late || from_ms.is_some(),
             id_from_cluster: before.and_then(|before| before.id_from_cluster),
-            // For a topic that already has records, we do not know when it last had all of the source's.
+            // A topic that already has records gets 0: we do not know when it was last in sync with the source.
             since: if existing.is_none() || source.is_empty_here { self.now } else { Millis(0) },
             failback: (first == Recovering).then_some(self.now),
             max_message_bytes,
@@ -640,8 +642,8 @@ impl<'a> Planner<'a> {
         let is_local = |topic| self.context.state.topic_named(topic).is_some() && self.own(topic).is_err();
         match Schedule::target_in(&source.settings) {
             Some(target) if is_local(target) => drop(keys.remove(Schedule::TARGET)),
-            // The source has no target, so remove ours: the key has no default, and is simply absent there. Empty
-            // settings mean that we may not read them, and say nothing about the target.
+            // The source has no target, so remove ours: the key has no default, and is simply absent there. But if the
+            // source's settings are empty, we lack the permission to read them, and its target is unknown.
             None if follows(Schedule::TARGET) && !source.settings.is_empty() => {
                 keys.insert(Schedule::TARGET.to_owned(), None);
             }

@@ -2,8 +2,8 @@
 //!
 //! During a reassignment, the replica list is the target replicas followed by those being removed. The leader adds the
 //! new replicas to the ISR with AlterPartition, and when the last one joins, the old ones are removed (see [`Target`]).
-//! Cancelling restores the original replicas; it is rejected if too few of them are in sync and the topic forbids unclean
-//! elections.
+//! Cancelling restores the original replicas; it is rejected if too few of them are in sync and the topic forbids
+//! unclean elections.
 //!
 //! When a reassignment replaces one in progress, the adding and removing sets are computed from the new target alone.
 //! Kafka keeps the earlier adding or removing set if the new one is empty, and then never completes the reassignment.

@@ -1,8 +1,8 @@
 //! The steps of automatic balancing (docs/design/balancer.md). The plan may be out of date, so each step is checked
 //! against the current state, and is skipped if it is unsafe.
 //!
-//! A reassignment swaps one replica for another, so it completes in the record with which the new replica joins the ISR.
-//! Neither that record nor a cancellation before it can make the ISR smaller.
+//! An automatic reassignment swaps just one replica for another, so it completes in the record that adds the new
+//! replica to the ISR. Neither that record nor a cancellation before it can make the ISR smaller.
 
 use chronik_config::stored::RecalledTopics;
 use chronik_config::{BalanceConfig, BalanceMode, TopicConfig};

@@ -1,4 +1,5 @@
-//! Creates a new cluster's metadata change feed: the topic `__meta`, with one partition on the first brokers.
+//! Creates a new cluster's metadata change feed: the topic `__meta`, with one partition on up to three of the first
+//! brokers to become active.
 //!
 //! The topic is created as soon as every voter that is also a broker is active or, with separate controllers,
 //! three brokers are. If some stay down, it is created on the active brokers when the grace period ends. An existing

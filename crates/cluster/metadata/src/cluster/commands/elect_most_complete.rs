@@ -9,7 +9,8 @@ use crate::cluster::{Located, Partition, PartitionKey};
 use crate::records::Record;
 
 /// For each listed partition that has no leader, elects the replica with the most complete log, once enough replicas
-/// have reported. A partition that has no logs to compare gets the leader that Kafka would elect.
+/// have reported. If logs are not compared, because the partition has a single replica or only replicas on Kafka
+/// brokers, the partition gets the leader that Kafka would elect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ElectMostComplete {
     pub partitions: Vec<PartitionKey>,

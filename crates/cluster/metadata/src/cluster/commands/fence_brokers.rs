@@ -3,8 +3,8 @@
 //! (`ReplicationControlManager.handleBrokerFenced`).
 //!
 //! Brokers that fail at the same time are fenced by one command. The ISR, the ELR and the last leader end up as if
-//! Kafka had fenced the brokers one by one. No broker sees the states in between, so nothing is committed in them, and
-//! all of the fenced replicas are recorded as last in sync.
+//! Kafka had fenced the brokers one by one. But no broker sees the intermediate ISRs, so no record is committed under
+//! them. All replicas that leave the ISR are therefore recorded as last in sync.
 
 use chronik_types::{BrokerEpoch, NodeId};
 

@@ -20,8 +20,8 @@ impl TakenNames {
         }))
     }
 
-    /// Reserves the name of a new topic, or refuses it if it differs from a taken name only in case. Call this after
-    /// the topic has passed all other checks.
+    /// Reserves the name of a new topic, or refuses it if it differs from a taken name only in case. Call this as late
+    /// as possible: the name stays reserved for the rest of the request even if a later check refuses the topic.
     pub(super) fn take(&mut self, name: &Name) -> Result<(), CommandError> {
         let Some(taken) = &mut self.0 else { return Ok(()) };
         let other = taken.entry(name.to_ascii_lowercase()).or_insert_with(|| name.clone());

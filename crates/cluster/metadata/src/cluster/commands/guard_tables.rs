@@ -41,7 +41,8 @@ pub(super) fn check_topic(
     after: &dyn Lookup,
 ) -> Result<(), CommandError> {
     let is_new = |key: &str| before.unwrap_or(&NoOverrides).get(key) != after.get(key);
-    // The exclusion is the only record of what must stay out of the topic's future tables.
+    // `chronik.table.exclude` may be the only record of which fields must stay out of the topic's future tables, so it
+    // may change only if the new settings still leave those fields out.
     if let Some(before) = before
         && is_new(TableConfig::EXCLUDE)
         && !TableConfig::resolve(after).leaves_out(&TableConfig::resolve(before).excluded)

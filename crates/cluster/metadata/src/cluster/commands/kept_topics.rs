@@ -27,7 +27,8 @@ pub(super) const RETENTION_KEYS: [&str; 2] = ["retention.ms", "retention.bytes"]
 /// Stops keeping deleted topics. A topic that is not kept is ignored, so the command can be repeated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ForgetKeptTopics {
-    /// The time for which these topics are kept has run out. A topic with an unfinished undelete stays kept.
+    /// The time for which these topics are kept has run out. A topic stays kept while its undelete is unfinished, or
+    /// while a quorum recovery is unconfirmed.
     Expired(Vec<TopicId>),
     /// An operator purges the kept topic with this id and name. If its undelete is unfinished, the successor is deleted
     /// too.

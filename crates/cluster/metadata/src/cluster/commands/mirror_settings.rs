@@ -132,7 +132,8 @@ pub(super) fn apply_topic_settings(
     Ok(changes)
 }
 
-/// Like [`alter`] for a read-only topic, whose state becomes `mirrored`.
+/// Like [`alter`] for a read-only topic. Also stores `mirrored` as the topic's mirror state, which takes any
+/// `max.message.bytes` from `keys`.
 pub(super) fn alter_copy(
     context: &Context<'_>,
     policy: &Policy<'_>,

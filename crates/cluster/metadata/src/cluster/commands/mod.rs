@@ -295,7 +295,7 @@ pub trait Ask: Into<Command> {
     /// Takes the answer out of the machine's reply.
     ///
     /// # Panics
-    /// If the reply is another command's, or [`CommandReply::TooLarge`].
+    /// If the reply is another command's, [`CommandReply::TooLarge`] or [`CommandReply::Unfinished`].
     fn answer(reply: CommandReply) -> Self::Answer;
 }
 

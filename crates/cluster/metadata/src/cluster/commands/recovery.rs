@@ -111,7 +111,8 @@ fn reset(partition: &mut PartitionRecord, margin: i32) {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AdvanceRecovery {
     /// A broker has logs of these partitions, although it is not among their replicas. It becomes a replica, as if a
-    /// reassignment were removing it: it can be elected, and leaves once all listed replicas are in sync.
+    /// reassignment were removing it: it can be elected, and is removed again once the replicas that the metadata had
+    /// assigned are all in sync.
     Claim { broker: NodeId, epoch: BrokerEpoch, partitions: SortedSet<PartitionKey> },
     /// The elections no longer wait for these brokers.
     Exclude(SortedSet<NodeId>),

@@ -3,8 +3,8 @@
 //! The reply is the new broker epoch, which is the end offset of the metadata log at registration. A process that
 //! registers again keeps its epoch. Requests with an older epoch are rejected. A new registration stays fenced until
 //! the broker has caught up with the metadata. If the previous process did not shut down cleanly, its replicas may have
-//! lost data, so they leave the ISR and the ELR. Unless its disks show no loss, they are also marked as *unverified*,
-//! and can then be elected only by a comparison of logs.
+//! lost data, so they leave the ISR and the ELR. They are also marked as *unverified*, unless the ELR feature is on and
+//! the broker's disks show no loss. An unverified replica can be elected only by a comparison of logs.
 
 use chronik_types::{BrokerEpoch, ErrorCode, NodeId, SortedSet, uuid_to_text};
 use uuid::Uuid;
@@ -39,7 +39,8 @@ pub struct RegisterBroker {
     pub previous_epoch: BrokerEpoch,
     /// The broker's previous epoch if it was killed and its disks show no loss, or else -1.
     pub killed_epoch: BrokerEpoch,
-    /// Whether the currently registered process sent a heartbeat within the session timeout. The controller sets this.
+    /// Whether the currently registered process still counts as running. It does while its session is unexpired, unless
+    /// it may be dead and the new process has one of its log directories or addresses. The controller sets this.
     pub session_is_valid: bool,
 }
 

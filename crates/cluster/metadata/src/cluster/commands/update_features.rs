@@ -22,7 +22,7 @@ pub struct UpdateFeatures {
     pub updates: Vec<FeatureUpdate>,
     /// Validate the request without changing anything.
     pub validate_only: bool,
-    /// This controller's id, used in error messages.
+    /// This controller's id. Its levels are taken from [`SUPPORTED_FEATURES`], and not from its registration.
     pub controller: chronik_types::NodeId,
 }
 

@@ -152,9 +152,10 @@ pub(crate) enum Event {
     ShuttingDown(NodeId),
     /// As `Gone`, for the broker's replicas in these log directories.
     DirectoriesFailed(NodeId, Vec<Uuid>),
-    /// This broker shut down uncleanly, so it also leaves every ELR.
+    /// As `Gone`, for a broker that shut down uncleanly. It also leaves the ELR of each partition that has other
+    /// replicas.
     Killed(NodeId),
-    /// As `Killed`, and it may have lost records.
+    /// As `Killed`, but the broker may have lost records. It leaves every ELR, and its replicas become unverified.
     Crashed(NodeId),
     /// This broker is being unfenced and may lead again.
     Back(NodeId),

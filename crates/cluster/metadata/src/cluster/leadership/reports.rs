@@ -34,7 +34,8 @@ pub struct LogReport {
     pub leader_epoch: LeaderEpoch,
     /// `None` if the log is not open.
     pub end: Option<LogEnd>,
-    /// Whether the replica has been in the ISR since its log was opened, and so cannot have lost records in a restart.
+    /// Whether the replica has been in a leader's ISR at some time since its log was opened. If so, it has not
+    /// restarted since it was in sync, and cannot have lost records that way.
     pub was_in_isr: bool,
     /// Whether the log is damaged, so that electing it would leave a gap in the offsets. If so, `end` has no epoch, and
     /// holds the offset that an intact log must reach to replace this one.

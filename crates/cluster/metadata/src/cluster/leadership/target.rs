@@ -6,8 +6,9 @@
 //! The ISR and ELR change exactly as in Kafka, so that a Kafka controller can take over in any state.
 //!
 //! A leader is chosen from the ISR, or else from the ELR. Where Kafka would then fall back to the last leader or to any
-//! replica, the partition stays without a leader until its logs are [compared](super::comparison). For that, each
-//! change also notes which replicas were last in sync, and which of them may have lost records since.
+//! replica, a partition with [`Rules::compares`] stays without a leader until its logs are
+//! [compared](super::comparison). For that, each change after which the partition cannot commit also notes which
+//! replicas were last in sync, and which of them may have lost records since.
 
 use chronik_types::{NodeId, PartitionIndex, TopicId, planted};
 use smallvec::SmallVec;
@@ -28,7 +29,7 @@ pub(crate) struct Target<'a> {
     recovering: bool,
     unclean_shutdown: Option<NodeId>,
     unverified: Option<NodeId>,
-    /// The replicas that leave the ISR because their brokers are gone, in the order in which Kafka could have fenced them.
+    /// The replicas that leave the ISR because their brokers are gone, in the order in which they count as fenced.
     fenced: Nodes,
     winner: Option<Winner>,
     /// New or changed log directory assignments.

@@ -1,8 +1,8 @@
 //! Applies metadata records to the state. This is the only code that changes a [`ClusterState`].
 //!
 //! Applying returns no errors. A record for a topic or broker that does not exist means a bug in a decision, or
-//! corruption that the log's checksums missed. No later state could be trusted, so it panics. The exception is deleting
-//! something other than a topic that is already gone, which is a no-op.
+//! corruption that the log's checksums missed. No later state could be trusted, so it panics. Removing something that
+//! is already gone is a no-op, except that removing an unknown topic panics too.
 
 use std::sync::Arc;
 

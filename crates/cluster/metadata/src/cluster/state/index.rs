@@ -25,7 +25,8 @@ pub struct BrokerLoad {
     pub led: usize,
     /// The number of under-replicated partitions that the broker leads.
     pub under_replicated: usize,
-    /// The number of the broker's followers outside the ISR, not counting replicas that a reassignment is adding.
+    /// The number of the broker's followers outside the ISR. Replicas of leaderless partitions, and those that a
+    /// reassignment is adding, are not counted.
     pub lagging: usize,
 }
 

@@ -138,8 +138,8 @@ impl Partition {
         self.is_unclean_election(&after).then_some(after.leader)
     }
 
-    /// Returns the broker, if `change` moves the only complete replica of a leaderless partition to another log
-    /// directory. That means that the broker's disk was lost, or that the directory's contents were moved.
+    /// Returns the broker, if `change` moves a leaderless partition's only replica that was last in sync to another
+    /// log directory. That means that the broker's disk was lost, or that the directory's contents were moved.
     pub fn last_copy_moved(&self, change: &PartitionChangeRecord) -> Option<NodeId> {
         if self.has_leader() {
             return None;

@@ -15,7 +15,8 @@ pub struct Topic {
 }
 
 impl Topic {
-    /// Whether this is an internal topic.
+    /// Whether clients see the topic marked as internal. `__remote_log_metadata` and the registry's topic are not
+    /// marked.
     pub fn is_internal(&self) -> bool {
         crate::cluster::is_internal_topic(&self.name)
     }

@@ -40,8 +40,9 @@ impl Log {
     /// [`FutureLog::finish`] next.
     ///
     /// # Errors
-    /// A file operation fails, and the log stays in `from`. After [`MoveError::Source`] with `Io`, only the next start
-    /// can tell which of the two folders is the log: the log is poisoned, and the copy must be kept.
+    /// A file operation fails, and the log stays in `from`. After [`MoveError::Source`] with `Io`, the copy must be
+    /// kept: the original may already be marked as deleted. In that case the log is poisoned, and only the next start
+    /// can tell which of the two folders is the log.
     pub fn switch_to(
         &mut self,
         future: &mut FutureLog,

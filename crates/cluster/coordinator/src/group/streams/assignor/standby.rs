@@ -67,7 +67,8 @@ pub(super) fn place(
             processes.count(process, 1);
         }
     }
-    // The first pass takes only from the fullest processes, so that no replica moves to make room for another.
+    // The first pass moves replicas only off processes that have more than their share of tasks. Otherwise a replica
+    // might leave a process only for another one to take its place.
     let weight: usize = processes.bins.iter().map(|bin| bin.weight).sum();
     let total: usize = processes.bins.iter().map(|bin| bin.load).sum();
     processes.improve(&mut holders, |bin| bin.load > (total * bin.weight).div_ceil(weight));
