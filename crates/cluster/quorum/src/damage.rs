@@ -6,7 +6,9 @@
 //! other voters (`has_lost_log` in raft). A marker file next to the log keeps that state across restarts. A damaged
 //! snapshot is set aside and the previous one is used.
 //!
-//! A sole voter has no one to fetch from and refuses to start: only an operator may decide to lose cluster metadata.
+//! The damage may hide records that changed the voters, so a controller stays out of elections whichever voters it can
+//! still read. If it finds no other voter, its log may be the only copy, and it refuses to start: only an operator may
+//! decide to lose cluster metadata.
 
 use std::path::PathBuf;
 
@@ -68,7 +70,7 @@ pub(super) fn open_log(
         None => Log::open(&boot.files, open.clone()),
     };
     let damage = match opened {
-        Ok((log, recovery)) if log.start_offset() <= covered || lost == Offset::ZERO => {
+        Ok((log, recovery)) if log.start_offset() <= covered => {
             log_recovery(&recovery);
             return Ok((log, is_catching_up));
         }
@@ -80,13 +82,10 @@ pub(super) fn open_log(
         Err(error) => return Err(error),
     };
     tracing::error!(%damage, "the metadata log is damaged");
-    let voters = voters(boot, found)?;
-    let own = boot.raft.key();
-    let votes = boot.raft.can_vote && voters.contains(own);
-    if votes && voters.len() == 1 {
-        return Err(advise(damage, store));
-    }
-    if boot.raft.can_vote && voters.len() > 1 {
+    if boot.raft.can_vote {
+        if voters(boot, found)?.iter().all(|voter| voter.key.id == boot.raft.node_id) {
+            return Err(advise(damage, store));
+        }
         store.make(CATCHING_UP_MARKER)?;
         tracing::error!(
             "this node does not vote until it has fetched what is committed from the other controllers"
@@ -98,7 +97,7 @@ pub(super) fn open_log(
     if log.start_offset() > covered {
         log.truncate_fully_and_start_at(covered, boot.now, &Permit::for_own_log())?;
     }
-    Ok((log, boot.raft.can_vote && voters.len() > 1))
+    Ok((log, boot.raft.can_vote))
 }
 
 /// Opens the log without verifying what `snapshot` covers. Returns `None` if the whole log has to be verified.
@@ -190,6 +189,7 @@ fn log_recovery(recovery: &Recovery) {
 fn voters(boot: &Boot, found: &LogState) -> Result<VoterSet, LogError> {
     let disk = boot.files.disk();
     let mut latest = found.voter_sets.last().map(|(_, voters)| voters.clone());
+    let covered = found.snapshot.map_or(Offset::ZERO, |id| id.offset);
     let entries = disk.list(&boot.dir).context("list", &boot.dir)?;
     let mut segments: Vec<PathBuf> = entries.iter().map(|entry| boot.dir.join(&entry.name)).collect();
     segments.retain(|path| path.extension().is_some_and(|extension| extension == "log"));
@@ -198,8 +198,10 @@ fn voters(boot: &Boot, found: &LogState) -> Result<VoterSet, LogError> {
         let bytes = read_file(&**disk, &path).context("read", &path)?;
         let sound = BatchIter::new(&bytes).map_while(Result::ok);
         for batch in sound.filter(|batch| batch.header().is_control() && batch.verify_crc().is_ok()) {
-            let _ = control_records(batch, |_, key, value| {
-                if let Ok(Some(ControlRecord::Voters(voters))) = ControlRecord::decode(key, value) {
+            let _ = control_records(batch, |offset, key, value| {
+                if offset >= covered
+                    && let Ok(Some(ControlRecord::Voters(voters))) = ControlRecord::decode(key, value)
+                {
                     latest = Some(voters);
                 }
             });
@@ -208,15 +210,16 @@ fn voters(boot: &Boot, found: &LogState) -> Result<VoterSet, LogError> {
     Ok(latest.unwrap_or_else(|| boot.raft.static_voters.clone()))
 }
 
-/// Adds recovery instructions for a single-controller cluster to the error.
+/// Adds recovery instructions to the error, for a controller that knows no other voter.
 fn advise(damage: LogError, store: &Store) -> LogError {
     let path = match &damage {
         LogError::Damaged { path, .. } => path.clone(),
         _ => store.dir().to_path_buf(),
     };
     let reason = format!(
-        "{damage}. The log was not truncated, and no other controller has a copy. `chronik cluster recover-quorum` \
-         continues with a broker's copy, a backup, or the part before the damage"
+        "{damage}. The log was not truncated, because it names no other controller that could have a copy. If the \
+         other controllers are running, use `chronik cluster recover-quorum --rejoin`. If there are none, \
+         `chronik cluster recover-quorum` continues with a broker's copy, a backup, or the part before the damage"
     );
     LogError::Corrupt { path, reason }
 }

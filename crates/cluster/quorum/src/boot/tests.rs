@@ -211,3 +211,60 @@ fn what_a_damaged_snapshot_covered_is_verified() {
     assert_eq!((raft.log.start, raft.log.snapshot, raft.has_lost_log), (Offset::ZERO, None, false));
     assert!(disk.content(Path::new(SEGMENT)).unwrap() == intact);
 }
+
+#[test]
+fn a_controller_does_not_vote_if_damage_hides_that_it_was_added() {
+    let disk = MemoryDisk::new(1);
+    let Booted { mut log, store, .. } = start(&disk, false, Offset::ZERO).unwrap();
+    let control = |record| metadata_batch::control(NOW, &[record]);
+    let founder = VoterSet::of_static("CONTROLLER", [(NodeId(2), "host".to_owned(), 9093)]);
+    append(&mut log, 1, control(ControlRecord::KRaftVersion(1)));
+    append(&mut log, 1, control(ControlRecord::Voters(founder)));
+    append(&mut log, 1, large());
+    append(&mut log, 1, control(ControlRecord::Voters(voters(2))));
+    log.sync().unwrap();
+    store.record_log_bounds(&log);
+    disk.kill();
+    zero(&disk, position_of(&disk, 2));
+    for _ in 0..2 {
+        let raft = start(&disk, false, Offset::ZERO).unwrap().raft;
+        assert_eq!((raft.log.end, raft.has_lost_log), (Offset(2), true));
+    }
+}
+
+/// Returns the disk of a node whose only snapshot is damaged, and whose log has just the batch `next`, at offset 10.
+fn without_snapshot(next: BatchBuilder) -> MemoryDisk {
+    let (disk, recovery_point) = written(10);
+    let Booted { mut log, store, .. } = start(&disk, false, recovery_point).unwrap();
+    log.truncate_fully_and_start_at(Offset(10), NOW, &Permit::for_own_log()).unwrap();
+    append(&mut log, 3, next);
+    log.sync().unwrap();
+    store.record_log_bounds(&log);
+    disk.kill();
+    disk.flip(&PathBuf::from(DIR).join("00000000000000000010-0000000002.checkpoint"), 70, 1);
+    disk
+}
+
+#[test]
+fn a_damaged_controller_that_knows_no_other_voter_keeps_its_log_and_never_starts() {
+    for next in [large(), metadata_batch::control(NOW, &[ControlRecord::Voters(voters(1))])] {
+        let disk = without_snapshot(next);
+        let segment = || disk.content(&PathBuf::from(DIR).join("00000000000000000010.log")).unwrap();
+        let before = segment();
+        // The first start renames the snapshot, so the second one finds only a log without its beginning.
+        for _ in 0..2 {
+            let error = start(&disk, false, Offset::ZERO).err().expect("a refusal");
+            assert!(error.to_string().contains("recover-quorum"), "{error}");
+            assert!(segment() == before);
+        }
+    }
+}
+
+#[test]
+fn a_controller_that_has_lost_its_snapshot_fetches_everything_again() {
+    let disk = without_snapshot(metadata_batch::control(NOW, &[ControlRecord::Voters(voters(3))]));
+    for _ in 0..2 {
+        let raft = start(&disk, false, Offset::ZERO).unwrap().raft;
+        assert_eq!((raft.log.end, raft.has_lost_log), (Offset::ZERO, true));
+    }
+}
