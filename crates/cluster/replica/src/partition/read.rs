@@ -190,7 +190,7 @@ impl Partition {
     /// Loads a slice that was planned in `epoch`. Blocks.
     ///
     /// # Errors
-    /// Those of [`Partition::unreadable`], which also reports a damaged log.
+    /// Those of [`Partition::read_failed`], which also reports a damaged log.
     pub fn load(&self, epoch: LeaderEpoch, slice: &ReadSlice) -> Result<Vec<u8>, ErrorCode> {
         let mut bytes = Vec::new();
         slice.load_into(&mut bytes).map_err(|error| self.read_failed(epoch, slice.from(), error))?;
@@ -214,10 +214,7 @@ impl Partition {
         let log = state.log.as_ref().filter(|log| state.leader_epoch == epoch && log.has_segments_of(slice));
         let search = log.ok_or(ErrorCode::NotLeaderOrFollower)?.aborted_transactions(slice.from(), end);
         drop(state);
-        search.run().map_err(|error| match error.kind() {
-            std::io::ErrorKind::Interrupted => ErrorCode::NotLeaderOrFollower,
-            _ => self.read_failed(epoch, slice.from(), error),
-        })
+        search.run().map_err(|error| self.read_failed(epoch, slice.from(), error))
     }
 
     /// Whether finding the aborted transactions in `slice` may have to read a file.
@@ -235,8 +232,12 @@ impl Partition {
         state.offsets_from(Offset::NONE)
     }
 
-    /// Like [`Partition::unreadable`], for an I/O error that does not include the file's path.
+    /// Like [`Partition::unreadable`], for an I/O error that does not include the file's path. A read that a truncation
+    /// has interrupted is no fault, and the client fetches again.
     pub fn read_failed(&self, epoch: LeaderEpoch, at: Offset, error: std::io::Error) -> ErrorCode {
+        if error.kind() == std::io::ErrorKind::Interrupted {
+            return ErrorCode::NotLeaderOrFollower;
+        }
         let file = self.with_log(|log, _| log.file_of(at)).unwrap_or_default();
         self.unreadable(epoch, at, &LogError::io("read", &file, error))
     }

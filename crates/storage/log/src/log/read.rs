@@ -45,8 +45,9 @@ pub(super) struct Plan {
     log_end: Offset,
     pub(super) max_bytes: usize,
     pub(super) at_least_one: bool,
-    /// The next segment, read if this one has no batch at or after `from`. Compaction can leave such gaps.
-    next: Option<(Arc<SegmentFiles>, u32)>,
+    /// The next segment, with its size and count of truncations. It is read if this one has no batch at or after
+    /// `from`. Compaction can leave such gaps.
+    next: Option<(Arc<SegmentFiles>, u32, u32)>,
     /// Whether this read continues one that had to wait for the disk.
     pub(super) continues_cold: bool,
 }
@@ -108,7 +109,8 @@ impl ReadSlice {
     /// Segments deleted since the read was planned can still be read.
     ///
     /// # Errors
-    /// The segment cannot be read or is damaged, or the batches have been truncated since the read was planned.
+    /// The segment cannot be read or is damaged. `Interrupted` if it has been truncated since the read was planned: its
+    /// bytes may then be those of a later leader.
     pub fn load(&self) -> io::Result<Bytes> {
         let mut bytes = Vec::new();
         self.load_into(&mut bytes)?;
@@ -121,7 +123,10 @@ impl ReadSlice {
     /// As [`ReadSlice::load`].
     pub fn load_into(&self, into: &mut Vec<u8>) -> io::Result<usize> {
         match &self.plan {
-            Some(plan) => plan.load_into(into),
+            Some(plan) => {
+                let loaded = plan.load_into(into);
+                if plan.is_stale() { Err(io::ErrorKind::Interrupted.into()) } else { loaded }
+            }
             None => Ok(0),
         }
     }
@@ -145,6 +150,15 @@ impl Plan {
         is_cached
     }
 
+    /// Whether a segment of this plan has been truncated since the plan was made.
+    fn is_stale(&self) -> bool {
+        self.segment.readers.truncations() != self.truncations
+            || self
+                .next
+                .as_ref()
+                .is_some_and(|(next, _, truncations)| next.readers.truncations() != *truncations)
+    }
+
     fn is_recent(&self) -> bool {
         matches!(self.start, Start::Recent(_))
     }
@@ -163,7 +177,7 @@ impl Plan {
         if let Some(first) = self.find(&self.segment, self.start, self.end)? {
             return self.read(&self.segment, &first, self.end, into);
         }
-        let Some((next, end)) = &self.next else { return Ok(0) };
+        let Some((next, end, _)) = &self.next else { return Ok(0) };
         match self.find(next, Start::Exact(0), *end)? {
             Some(first) => self.read(next, &first, *end, into),
             None => Ok(0),
@@ -268,8 +282,7 @@ impl Plan {
     }
 
     /// Whether this read's end position and verified range are saved in `segment`. A read of recent batches does not
-    /// need to save them. A read that continues in the next segment cannot, because the plan does not have that
-    /// segment's truncation count.
+    /// need to save them. A read that continues in the next segment is rare, and does not save them either.
     fn is_remembered_in(&self, segment: &SegmentFiles) -> bool {
         !self.is_recent() && segment.base() == self.segment.base()
     }
@@ -460,7 +473,7 @@ impl Log {
             log_end: self.end,
             max_bytes,
             at_least_one,
-            next: next.map(|next| (next.files.clone(), next.size)),
+            next: next.map(|next| (next.files.clone(), next.size, next.files.readers.truncations())),
         };
         Ok(ReadSlice { plan: Some(plan), size_hint, is_partial })
     }
@@ -475,6 +488,6 @@ impl Log {
         slice
             .plan
             .as_ref()
-            .is_none_or(|plan| has(&plan.segment) && plan.next.as_ref().is_none_or(|(next, _)| has(next)))
+            .is_none_or(|plan| has(&plan.segment) && plan.next.as_ref().is_none_or(|(next, ..)| has(next)))
     }
 }

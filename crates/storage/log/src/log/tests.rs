@@ -408,6 +408,20 @@ fn readers_can_continue_while_retention_and_truncation_remove_files() {
 }
 
 #[test]
+fn a_read_never_returns_what_was_appended_after_a_later_truncation() {
+    let (_, mut log) = new();
+    for timestamp in 1..4 {
+        append(&mut log, 1, timestamp);
+    }
+    let reading = log.read(Offset(2), 1000, Offset(3), true).unwrap();
+    log.truncate_to(Offset(1), Millis(0), &Permit::for_own_log()).unwrap();
+    for timestamp in 4..6 {
+        append(&mut log, 1, timestamp);
+    }
+    assert_eq!(reading.load().unwrap_err().kind(), std::io::ErrorKind::Interrupted);
+}
+
+#[test]
 fn a_search_in_a_damaged_log_reports_corruption() {
     let (disk, mut log) = new();
     append(&mut log, 2, 5);
