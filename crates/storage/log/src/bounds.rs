@@ -161,8 +161,8 @@ impl LogBounds {
         slots.find((topic, partition)).map_or(CaughtUp::NEVER, |(at, _)| slots.all[at].2)
     }
 
-    /// Records in memory that a log has caught up. Does nothing if the log has no recorded bounds. [`LogBounds::sync`]
-    /// makes this durable.
+    /// Records in memory that a log has caught up. Does nothing if the log has no recorded bounds.
+    /// [`LogBounds::keep_noted`] makes this durable.
     pub fn note_caught_up(&self, topic: TopicId, partition: PartitionIndex, caught_up: CaughtUp) {
         let mut slots = self.slots.lock();
         let Some((at, _)) = slots.find((topic, partition)) else { return };
@@ -188,6 +188,15 @@ impl LogBounds {
     /// syncs nor reports errors, like [`LogBounds::note`].
     pub fn write_noted(&self) {
         let _ = self.slots.lock().write_noted(self);
+    }
+
+    /// Like [`LogBounds::sync`], but fails if something that was noted in memory cannot be written.
+    ///
+    /// # Errors
+    /// `Io`, `DiskFull`.
+    pub fn keep_noted(&self) -> Result<(), LogError> {
+        self.slots.lock().write_noted(self).context("write", &self.path)?;
+        self.sync()
     }
 
     /// Records a log's bounds and syncs them, so that a truncation is not mistaken for data loss and deleted records do

@@ -23,6 +23,7 @@ use chronik_replica::dirs::Dir;
 use chronik_replica::partition::{LeaderAssignment, Partition, persist_epochs};
 use chronik_replica::partitions::Partitions;
 use chronik_replica::settings::Settings;
+use chronik_runtime::backoff::Backoff;
 use chronik_runtime::blocking;
 use chronik_runtime::env::Env;
 use chronik_runtime::health::Health;
@@ -265,11 +266,24 @@ impl Reconcile {
     }
 
     /// Persists the epoch starts of the partitions that this broker has begun to lead. Each directory gets its own
-    /// background task, so that one disk does not hold up another.
+    /// background task, so that one disk does not hold up another. The task retries while the disk is full.
     fn persist_epochs(&mut self) {
-        for logs in std::mem::take(&mut self.new_epochs).into_values() {
+        for mut logs in std::mem::take(&mut self.new_epochs).into_values() {
             let env = Arc::clone(&self.env);
-            self.tasks.spawn(async move { blocking::run(&*env, move || persist_epochs(logs)).await });
+            self.tasks.spawn(async move {
+                let mut backoff = Backoff::from_millis(100, 1000);
+                loop {
+                    let attempt = logs.clone();
+                    blocking::run(&*env, move || persist_epochs(attempt)).await;
+                    logs.retain(|(partition, caught_up)| {
+                        partition.unrecorded_epoch() == Some(*caught_up) && !partition.dir().is_offline()
+                    });
+                    if logs.is_empty() {
+                        return;
+                    }
+                    backoff.sleep(&*env).await;
+                }
+            });
         }
     }
 

@@ -15,7 +15,7 @@ use chronik_types::{LeaderEpoch, Offset};
 use super::{Partition, PartitionState, Role};
 
 /// Records durably that each log has reached the start of a leader epoch, with one sync for each log directory. Errors
-/// are reported to the directory. Blocks.
+/// are reported to the directory, and its logs then do not count as caught up. Blocks.
 pub fn persist_epochs(mut logs: Vec<(Arc<Partition>, CaughtUp)>) {
     while let Some(dir) = logs.first().map(|(first, _)| first.dir.load_full()) {
         let here: Vec<_> = logs.extract_if(.., |(partition, _)| partition.is_in(&dir)).collect();
@@ -23,8 +23,9 @@ pub fn persist_epochs(mut logs: Vec<(Arc<Partition>, CaughtUp)>) {
             partition.note_bounds_by(&partition.state.lock(), LogBounds::note_in_memory);
             dir.bounds.note_caught_up(partition.topic_id, partition.name.partition, *caught_up);
         }
-        if let Err(error) = dir.bounds.sync() {
+        if let Err(error) = dir.bounds.keep_noted() {
             dir.failed(&error);
+            continue;
         }
         for (partition, caught_up) in here {
             let mut state = partition.state.lock();

@@ -18,6 +18,31 @@ fn a_leader_commits_older_records_once_all_have_recorded_its_epoch() {
 }
 
 #[test]
+fn an_epoch_that_a_full_disk_has_not_recorded_commits_nothing() {
+    for operation in [Operation::Write, Operation::Sync] {
+        let disk = MemoryDisk::new(1);
+        let leader = partition(&disk, settings(1, 1));
+        lead(&leader, 1, 1, &[1, 2]);
+        append(&leader, &["a", "b"], true).unwrap();
+        leader.sync(&at_once());
+        lead(&leader, 3, 3, &[1, 2]);
+        fetch(&leader, 2, 3, 2, 0).unwrap();
+        let failure = Failure::Error(std::io::ErrorKind::StorageFull);
+        disk.inject(Fault {
+            operation: Some(operation),
+            path: "log-bounds".into(),
+            after: 0,
+            times: 1,
+            failure,
+        });
+        for committed in [0, 2] {
+            persist_epochs(vec![(Arc::clone(&leader), leader.unrecorded_epoch().unwrap())]);
+            assert_eq!(mark(&leader), committed);
+        }
+    }
+}
+
+#[test]
 fn a_follower_that_awaits_the_epoch_neither_confirms_nor_joins() {
     let leader = fresh();
     lead(&leader, 1, 1, &[1, 2]);
