@@ -114,7 +114,7 @@ impl Lookup {
             };
             let find = |batch: Batch<'_>| first_at_or_after(batch, timestamp, self.start, self.bytes_max);
             let interesting = |max: Millis, last: Offset| max >= timestamp && last >= self.start;
-            if let Some(found) = segment.find(&self.files, position, interesting, find)? {
+            if let Some(found) = segment.find(&self.files, position, self.bytes_max, interesting, find)? {
                 return Ok(Some(found));
             }
         }
@@ -155,7 +155,9 @@ impl Lookup {
             None => segment.files.floor_in_file(&self.files, newest.offset)?,
         };
         let interesting = |max: Millis, _| max == newest.timestamp;
-        segment.find(&self.files, position, interesting, |batch| max_timestamp_record(batch, self.bytes_max))
+        segment.find(&self.files, position, self.bytes_max, interesting, |batch| {
+            max_timestamp_record(batch, self.bytes_max)
+        })
     }
 }
 
@@ -187,7 +189,9 @@ impl Candidate {
                 max = max.max(header.max_timestamp());
             } else if header.last_offset() >= start {
                 let read = |batch: Batch<'_>| max_timestamp_from(batch, start, bytes_max);
-                max = max.max(read_batch(&*log, position, header.size(), read)?.unwrap_or(Millis::NONE));
+                max = max.max(
+                    read_batch(&*log, position, header.size(), bytes_max, read)?.unwrap_or(Millis::NONE),
+                );
             }
         }
         Ok(max)
@@ -198,6 +202,7 @@ impl Candidate {
         &self,
         files: &Files,
         position: u32,
+        bytes_max: usize,
         interesting: impl Fn(Millis, Offset) -> bool,
         find: impl Fn(Batch<'_>) -> Result<Option<TimestampedOffset>, BatchError>,
     ) -> io::Result<Option<Located>> {
@@ -207,7 +212,7 @@ impl Candidate {
             let (position, header) = header.map_err(ScanError::into_io)?;
             let header = header.view();
             if interesting(header.max_timestamp(), header.last_offset())
-                && let Some(found) = read_batch(&*log, position, header.size(), &find)?.flatten()
+                && let Some(found) = read_batch(&*log, position, header.size(), bytes_max, &find)?.flatten()
             {
                 let leader_epoch = Some(header.leader_epoch()).filter(|epoch| epoch.0 >= 0);
                 return Ok(Some(Located { timestamp: found.timestamp, offset: found.offset, leader_epoch }));
@@ -265,16 +270,18 @@ impl Log {
     }
 }
 
-/// Passes the batch of `size` bytes at `position` to `read`. An old message is upgraded first.
+/// Passes the batch of `size` bytes at `position` to `read`. An old message is upgraded first, and may decompress to
+/// at most `bytes_max` bytes.
 fn read_batch<T>(
     log: &dyn File,
     position: u32,
     size: usize,
+    bytes_max: usize,
     read: impl FnOnce(Batch<'_>) -> Result<T, BatchError>,
 ) -> io::Result<Option<T>> {
     let mut scan = BatchScan::new(log, position, position + size as u32);
     let Some((_, entry)) = scan.next().map_err(ScanError::into_io)? else { return Ok(None) };
-    let found = entry.to_batch(&mut Bytes::new(), DECOMPRESSED_MAX).and_then(read);
+    let found = entry.to_batch(&mut Bytes::new(), bytes_max).and_then(read);
     found.map(Some).map_err(|error| ScanError::Bad { position, error }.into_io())
 }
 

@@ -274,6 +274,14 @@ fn a_follower_stores_the_same_bytes_and_no_epoch() {
 }
 
 #[test]
+fn a_search_by_time_keeps_its_memory_limit() {
+    let log = Folder::with(&fixture("magic1-gzip")).open();
+    let mut lookup = log.lookup(TimestampQuery::AtOrAfter(Millis(0)));
+    assert!(lookup.run_within(10).is_err());
+    assert!(lookup.run().unwrap().is_some());
+}
+
+#[test]
 fn an_earlier_epoch_ends_where_the_first_leader_began() {
     let log = Folder::with(&fixture("magic0-then-2")).open();
     let end = log.end_offset_for_epoch(LeaderEpoch(0)).unwrap();
