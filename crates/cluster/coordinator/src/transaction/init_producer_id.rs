@@ -118,7 +118,10 @@ fn next(
     needs_id: bool,
 ) -> Option<Next> {
     let epoch = known.producer.epoch;
-    if request.expected.is_some_and(|expected| expected != known.producer && expected.epoch == former) {
+    let is_retry =
+        request.expected.is_some_and(|expected| expected != known.producer && expected.epoch == former);
+    // The maximum epoch is reserved for fencing and is never given to a producer.
+    if is_retry && epoch.0 < i16::MAX {
         return Some(Next::Same);
     }
     // Remember the previous epoch only if the producer sent it. After a takeover, the fenced producer must not pass as

@@ -396,6 +396,21 @@ fn a_producer_whose_epochs_are_used_up_gets_another_id() {
 }
 
 #[test]
+fn a_producer_that_times_out_in_its_last_epoch_gets_another_id() {
+    let mut world = World::new(2);
+    let mut producer = world.init(None).unwrap();
+    while producer.epoch.0 < i16::MAX - 1 {
+        producer = world.end(producer, false, true).unwrap();
+    }
+    world.add(producer, 0, true);
+    world.pass(70_000);
+    assert_eq!(world.write_markers().producer, raised(producer));
+    let next = world.init(Some(producer)).unwrap();
+    assert_eq!(next, Producer { id: ProducerId(9), epoch: ProducerEpoch(0) });
+    assert_eq!(world.init(Some(producer)), Ok(next), "the answer was lost");
+}
+
+#[test]
 fn a_producer_may_repeat_its_request_after_an_error() {
     let mut world = World::new(0);
     let first = world.init(None).unwrap();
