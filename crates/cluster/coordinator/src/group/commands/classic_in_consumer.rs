@@ -244,19 +244,21 @@ fn protocol(member: &ConsumerMember) -> Option<Name> {
     classic.supported_protocols.first().map(|protocol| protocol.name.clone())
 }
 
-/// Returns the joining consumer's subscription metadata, if it shares a protocol with each of the group's other classic
-/// members.
+/// Returns the joining consumer's subscription metadata, if it has a protocol that all other classic members of the
+/// group support.
 fn supported<'a>(group: &ConsumerGroup, request: &'a JoinGroup) -> Option<&'a Bytes> {
     if *request.protocol_type != *CONSUMER {
         return None;
     }
     let classic = group.members.iter().filter(|(id, _)| **id != request.member_id);
-    let mut classic = classic.filter_map(|(_, member)| member.metadata.classic.as_ref());
+    let classic = classic.filter_map(|(_, member)| member.metadata.classic.as_ref());
     let is_common = |name: &Name, member: &ClassicMember| {
         member.supported_protocols.iter().any(|protocol| protocol.name == *name)
     };
-    let is_supported =
-        classic.all(|member| request.protocols.iter().any(|protocol| is_common(&protocol.name, member)));
+    let is_supported = request
+        .protocols
+        .iter()
+        .any(|protocol| classic.clone().all(|member| is_common(&protocol.name, member)));
     if is_supported { request.protocols.first().map(|protocol| &protocol.metadata) } else { None }
 }
 

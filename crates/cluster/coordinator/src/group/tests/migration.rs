@@ -106,6 +106,20 @@ fn a_classic_group_becomes_a_consumer_group_and_back() {
 }
 
 #[test]
+fn a_joining_classic_member_needs_a_protocol_that_all_others_have() {
+    let mut world = world();
+    Consumer::new("new", &["a"]).beat(&mut world).unwrap();
+    let mut join_with = |id: &str, names: [&str; 2]| {
+        let mut request = join("g", id, 1);
+        request.body.protocols = names.map(|name| protocol(name, subscription(&[]))).into();
+        joined(world.ask(GroupRequest::JoinGroup(request))).error_code
+    };
+    assert_eq!(join_with("one", ["x", "y"]), ErrorCode::None);
+    assert_eq!(join_with("two", ["y", "z"]), ErrorCode::None);
+    assert_eq!(join_with("three", ["x", "z"]), ErrorCode::InconsistentGroupProtocol);
+}
+
+#[test]
 fn a_policy_may_forbid_it() {
     let (mut world, _) = classic();
     let options = GroupConfig { migration_policy: MigrationPolicy::Downgrade, ..GroupConfig::default() };
