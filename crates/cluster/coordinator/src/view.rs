@@ -72,7 +72,7 @@ pub trait View {
     fn may_return(&self, _id: TopicId) -> bool {
         false
     }
-    /// The racks that have a replica of the partition, sorted, each once.
+    /// The racks of the partition's replicas, sorted. A rack with several replicas is listed once for each.
     fn racks(&self, topic: TopicId, partition: PartitionIndex) -> Vec<Name>;
     /// Every topic's name, sorted.
     fn topic_names(&self) -> Vec<Name>;
@@ -169,6 +169,5 @@ fn racks(state: &ClusterState, topic: TopicId, partition: PartitionIndex) -> Opt
     let rack = |id| state.broker(id).and_then(|broker| broker.rack.clone());
     let mut racks: Vec<Name> = partition.replicas.iter().filter_map(|id| rack(*id)).collect();
     racks.sort_unstable();
-    racks.dedup();
     Some(racks)
 }

@@ -53,7 +53,10 @@ fn text(hasher: &mut Xxh3, text: &str) {
 
 #[cfg(test)]
 mod tests {
-    use chronik_types::TopicId;
+    use chronik_metadata::cluster::ClusterState;
+    use chronik_metadata::image::ImageBuilder;
+    use chronik_metadata::records::{Change, PartitionRecord, RegisterBrokerRecord, TopicRecord};
+    use chronik_types::{LeaderEpoch, NodeId, Offset, TopicId};
     use uuid::Uuid;
 
     use super::*;
@@ -80,5 +83,27 @@ mod tests {
         }
         assert_eq!(metadata_hash(&names, &cluster), 6_404_239_110_720_918_660);
         assert_eq!(metadata_hash(&SortedSet::new(), &cluster), 0);
+    }
+
+    /// The value is that of Kafka 4.4's `Utils.computeTopicHash`.
+    #[test]
+    fn a_rack_counts_once_for_each_replica() {
+        let topic_id = TopicId(Uuid::from_u64_pair(7, 1000));
+        let mut state = ClusterState::default();
+        let replicas = [1, 2, 3].map(NodeId);
+        for (broker_id, rack) in replicas.into_iter().zip(["b", "a", "a"]) {
+            let rack = Some(rack.into());
+            state.apply(&Change::new(RegisterBrokerRecord { broker_id, rack, ..Default::default() }));
+        }
+        state.apply(&Change::new(TopicRecord { name: "t".into(), topic_id, ..Default::default() }));
+        let partition = PartitionRecord {
+            topic_id,
+            partition_id: PartitionIndex(0),
+            replicas: replicas.into(),
+            ..Default::default()
+        };
+        state.apply(&Change::new(partition));
+        let builder = ImageBuilder::new(state, Offset::ZERO, LeaderEpoch(0));
+        assert_eq!(topic_hash(&"t".into(), &**builder.image()), Some(-4_560_275_950_867_309_799));
     }
 }
