@@ -77,7 +77,8 @@ pub(super) struct ActiveController {
     pub(super) handovers: Handovers,
     /// When this node became the active controller.
     pub(super) since: Duration,
-    balanced_at: Duration,
+    /// When the last round of preferred leader elections began. `None` if that round left partitions for the next one.
+    balanced_at: Option<Duration>,
     /// The restarted brokers that wait to get their leaderships back. Each has the time at which all of its replicas
     /// came in sync, or `None` while some lag.
     returning: SortedMap<NodeId, Option<Duration>>,
@@ -263,10 +264,11 @@ impl Quorum {
         else {
             return;
         };
-        if !controlling.has_broker_returned(now) && now.saturating_sub(controlling.balanced_at) < interval {
+        let is_due = controlling.balanced_at.is_none_or(|at| now.saturating_sub(at) >= interval);
+        if !controlling.has_broker_returned(now) && !is_due {
             return;
         }
-        controlling.balanced_at = now;
+        controlling.balanced_at = Some(now);
         let asked = self.ask_locked(state, BalanceLeaders);
         let this = self.this.clone();
         self.tasks.spawn(async move {
@@ -278,7 +280,7 @@ impl Quorum {
                 && let Some(this) = this.upgrade()
                 && let Some(controlling) = &mut this.lock().controlling
             {
-                controlling.balanced_at = Duration::ZERO;
+                controlling.balanced_at = None;
             }
         });
     }
@@ -396,7 +398,7 @@ impl Quorum {
             balancer,
             handovers: Handovers::default(),
             since: self.env.elapsed(),
-            balanced_at: self.env.elapsed(),
+            balanced_at: Some(self.env.elapsed()),
             returning,
             tokens_at: self.env.elapsed(),
         });

@@ -255,6 +255,26 @@ fn each_node_and_all_of_them_may_restart() {
 }
 
 #[test]
+fn a_restarted_node_gets_more_leaderships_back_than_one_round_elects() {
+    let mut cluster = Cluster::new();
+    for id in 1..=3 {
+        cluster.start(id);
+    }
+    cluster.wait_until("every node", |cluster| cluster.total(" ready ") == 3);
+    // Each node is the preferred leader of 1,010 partitions, and a round elects 1,000 leaders.
+    let created =
+        chronik(&["topic", "create", "wide", "-p", "3030", "-r", "2", "-b", &cluster.address(1)], "");
+    assert!(created.status.success(), "{}", String::from_utf8_lossy(&created.stderr));
+    cluster.signal(3, Signal::TERM);
+    cluster.start(3);
+    cluster.wait_until("the first round", |cluster| cluster.total("leaders were elected") > 0);
+    cluster.wait_until("every leadership", |cluster| {
+        cluster.describe(1, "wide").split("; ").filter(|partition| partition.starts_with("3 ")).count()
+            == 1010
+    });
+}
+
+#[test]
 fn a_node_with_a_lost_or_foreign_directory_does_not_start() {
     let mut cluster = Cluster::new();
     for id in 1..=3 {
