@@ -154,7 +154,8 @@ pub fn check_change<'a>(
         }
         Resource::ClientMetrics => {
             check_each(resource, &set).map_err(|error| match error {
-                // A value that is not a number gets INVALID_CONFIG. All other errors get INVALID_REQUEST.
+                // Among the errors of single keys, only a value that is not a number gets INVALID_CONFIG. The others
+                // get INVALID_REQUEST.
                 ConfigError::Invalid { ref value, .. } if value.trim().parse::<i32>().is_err() => error,
                 other => ConfigError::Request(other.to_string()),
             })?;

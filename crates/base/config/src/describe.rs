@@ -1,7 +1,8 @@
 //! DescribeConfigs: each value with its source and its chain of synonyms, as Kafka's `ConfigHelper` reports them.
 //!
-//! A chain starts at the first entry for the broker key itself. If that key is neither set nor has a default, Kafka
-//! reports no chain and the source as default even if one of its synonyms is set, and so do we.
+//! The synonym chain of a broker key starts at the first entry for that key itself. So if the key is neither set nor
+//! has a default, its chain is empty and its source is reported as the default, even if one of its synonyms is set.
+//! Kafka does the same.
 
 use std::borrow::Cow;
 
@@ -44,7 +45,7 @@ pub struct Synonym {
 /// One entry of a DescribeConfigs response.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Described {
-    /// The key's name, with a listener's prefix if it was set with one.
+    /// The key's name as it was set, including a listener's prefix or a mirror's name.
     pub name: Cow<'static, str>,
     /// The key's definition.
     pub key: &'static Key,
@@ -59,8 +60,8 @@ pub struct Described {
     pub synonyms: Vec<Synonym>,
 }
 
-/// Describes a topic that has these overrides. `names` selects keys (unknown names are skipped); `None` selects all but
-/// the internal ones.
+/// Describes a topic that has these overrides. `names` selects keys (unknown names are skipped); `None` selects all
+/// keys except the internal ones that the topic does not set.
 pub fn describe_topic(overrides: &dyn Lookup, layers: &Layers<'_>, names: Option<&[&str]>) -> Vec<Described> {
     selected(Scope::Topic, overrides, names)
         .map(|key| {
@@ -107,7 +108,7 @@ pub fn describe_client_metrics(overrides: &dyn Lookup, names: Option<&[&str]>) -
 }
 
 /// Describes this broker's configuration. As in Kafka, an internal key is listed only if it is set. The `chronik.*`
-/// keys and those of plugins are listed only if `names` asks for them.
+/// keys and those of plugins are listed only if `names` asks for them, or if they are set for a listener or a mirror.
 pub fn describe_broker(layers: &Layers<'_>, names: Option<&[&str]>) -> Vec<Described> {
     let set = |name: &str| [layers.broker, layers.cluster, layers.file].iter().any(|l| l.get(name).is_some());
     keys(Scope::Broker)
@@ -126,8 +127,8 @@ pub fn describe_broker(layers: &Layers<'_>, names: Option<&[&str]>) -> Vec<Descr
         .collect()
 }
 
-/// Describes the keys that are set with a listener prefix. Kafka reports all of them as read-only, although most can be
-/// altered.
+/// Describes the keys that are set with a listener prefix, and the settings of mirrors. All are reported as read-only,
+/// as Kafka reports listener keys, although most can be altered.
 fn describe_listener_keys(layers: &Layers<'_>, names: Option<&[&str]>) -> Vec<Described> {
     let places = [
         (layers.broker, Source::DynamicBroker),

@@ -51,7 +51,8 @@ pub enum ConfigError {
     /// The keys contradict each other, or the change is not allowed.
     #[error("{0}")]
     Conflict(String),
-    /// An error answered with INVALID_REQUEST: a null value, or an invalid broker or client metrics override.
+    /// An error answered with INVALID_REQUEST: a null value, an invalid broker override, or an unknown key or a number
+    /// out of range in a client metrics subscription.
     #[error("{0}")]
     Request(String),
 }

@@ -54,7 +54,8 @@ settings! { Reader, Broker;
         pub consumer_max_size: usize = "group.consumer.max.size",
         /// A subset of `uniform` and `range`. The first is the default.
         pub consumer_assignors: Vec<String> = assignors(&read.get::<Vec<String>>(key!("group.consumer.assignors"))),
-        /// The largest assignment that is computed within a heartbeat.
+        /// The largest group, measured as members x topics + partitions, whose assignment is computed within a
+        /// heartbeat.
         pub inline_assignment_max: usize = "chronik.group.inline.assignment.max",
         pub migration_policy: MigrationPolicy =
             MigrationPolicy::named(&read.get::<String>(key!("group.consumer.migration.policy")))

@@ -175,7 +175,8 @@ impl Parser<'_> {
         Ok(out)
     }
 
-    /// Translates a group, starting after its `(`. The flag is false for a bare `(?flags)`, which cannot be repeated.
+    /// Translates a group, starting after its `(`. Also returns whether the group may be repeated, which is false for a
+    /// bare `(?flags)`.
     fn group(&mut self, depth: usize) -> Result<(String, bool), String> {
         let mut head = "(".to_owned();
         if self.rest.starts_with("?<")

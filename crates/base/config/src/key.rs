@@ -227,8 +227,8 @@ pub struct Key {
     /// How the key can be updated. Topic, group and client-metrics keys are always dynamic
     /// ([`UpdateMode::ClusterWide`]).
     pub update: UpdateMode,
-    /// Whether the key is undocumented in Kafka. Such keys are mostly omitted from DescribeConfigs and the reference
-    /// page.
+    /// True for the keys that Kafka does not document, and for some of Chronik's own. DescribeConfigs mostly omits such
+    /// a key unless it is set, and the reference page omits it unless it takes effect.
     pub internal: bool,
     /// Chronik's level of support for the key.
     pub support: Support,

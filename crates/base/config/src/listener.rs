@@ -85,7 +85,7 @@ pub struct ListenerConfig {
     pub advertised_broker: Vec<Endpoint>,
     /// The advertised addresses of `controller`.
     pub advertised_controller: Vec<Endpoint>,
-    /// The names of the broker listeners that bind all interfaces and have no advertised host.
+    /// The names of the broker listeners whose host in `advertised_broker` is empty.
     pub unadvertised: Vec<Arc<str>>,
     /// The listener that brokers use among themselves.
     pub inter_broker: Arc<str>,
@@ -268,9 +268,9 @@ fn check_roles(
     Err(conflict(fault.to_owned()))
 }
 
-/// Computes the advertised broker and controller addresses: those in `advertised.listeners`. Broker listeners fall back
-/// to their own addresses if that key is unset, controller listeners if it omits them. Kafka refuses to start if that
-/// fallback is a wildcard address; we leave the host empty, to be filled in later.
+/// Computes the advertised broker and controller addresses from `advertised.listeners`. If that key is unset, the
+/// broker listeners advertise the addresses that they bind. So does each controller listener that the key omits. Kafka
+/// refuses to start if such a bind address is a wildcard; we leave the host empty, to be filled in later.
 fn advertise(
     broker: &[Endpoint],
     controller: &[Endpoint],

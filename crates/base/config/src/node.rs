@@ -57,7 +57,8 @@ settings! { FileReader, Broker;
         /// The listener whose key store the console uses; `None` serves it without TLS.
         pub console_tls_listener: Option<Arc<str>> = "chronik.console.tls.listener",
         pub console_session_ms_max: u64 = "chronik.console.session.max.ms",
-        /// Host names that the HTTP listener accepts besides `localhost`.
+        /// Host names that the HTTP listener accepts besides `localhost`, IP addresses and the broker's advertised
+        /// hosts.
         pub console_hosts: Vec<Arc<str>> = "chronik.console.hosts",
         /// Networks that may use the console, besides this machine.
         pub console_networks: Vec<Network> = networks(read, key!("chronik.console.networks"))?,

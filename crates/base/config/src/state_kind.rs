@@ -115,7 +115,9 @@ pub struct Exclusion {
 }
 
 impl Exclusion {
-    /// Whether the pattern matches `name` or `name/part`. A topic or a group is excluded with all that belongs to it.
+    /// Whether this exclusion covers an item, or a part of it. A pattern that matches `name` covers all parts, and for
+    /// a topic or a group also the state that belongs to it. The pattern is matched against `name/part` only if it
+    /// contains a `/` and the exclusion is for exactly this `kind`.
     pub fn covers(&self, kind: StateKind, name: &str, part: &str) -> bool {
         let matches_part = || !part.is_empty() && matches_pattern(&self.pattern, &format!("{name}/{part}"));
         self.applies_to(kind) && matches_pattern(&self.pattern, name)

@@ -54,8 +54,8 @@ pub trait Stored: Sized {
         None
     }
 
-    /// Reads the state from the records of a topic, or of the cluster. An unreadable value counts as absent, and every
-    /// broker logs a warning.
+    /// Reads the state from the `ConfigRecord`s of a topic, a group or the cluster. An unreadable value counts as
+    /// absent, and every broker logs a warning.
     fn of(records: &dyn Lookup) -> Option<Self> {
         Self::decode(records.get(Self::KEY)?)
     }
@@ -107,12 +107,13 @@ pub struct MirroredTopic {
     pub from: Option<Millis>,
     /// Whether copying began at a timestamp, so that the topic may lack the source's older records.
     pub began_late: bool,
-    /// When the topic last became read-only or writable, or 0 for a copy that began with records of unknown age.
+    /// When the topic last became read-only or writable. It is 0 if the topic already had records when mirroring began,
+    /// because it is unknown when they were last in sync with the source.
     pub since: Millis,
     /// When a failback turned the topic into a copy. Offsets that were committed before then follow the source again.
     pub failback: Option<Millis>,
-    /// Up to this time, the operator accepts that compaction at the source has removed tombstones before they were
-    /// copied.
+    /// Until this time, copying goes on even if compaction at the source may have removed tombstones before they were
+    /// copied. The operator sets it by accepting the gaps.
     pub accepts_gaps_until: Option<Millis>,
     /// The first leader epoch after the topic became writable. Batches with lower epochs came from the source.
     pub first_own_epoch: LeaderEpoch,
@@ -345,7 +346,7 @@ pub struct QuorumRecovery {
 }
 
 impl QuorumRecovery {
-    /// Whether the cluster's records say that a recovery waits for the operator's confirmation.
+    /// Whether a recovery waits for the operator's confirmation, according to the cluster-wide settings.
     pub fn is_pending(cluster: &dyn Lookup) -> bool {
         Self::of(cluster).is_some_and(|recovery| !recovery.is_confirmed)
     }
@@ -420,7 +421,7 @@ impl PastCompaction {
         format!("{}{topic}", Self::KEY)
     }
 
-    /// Whether the cluster's records say that a topic may have been compacted.
+    /// Whether a topic may have been compacted, according to the cluster-wide settings.
     pub fn covers(cluster: &dyn Lookup, topic: &str) -> bool {
         [topic, Self::ANY_TOPIC].iter().any(|name| cluster.get(&Self::key(name)).is_some())
     }
@@ -454,7 +455,8 @@ pub struct UserGroups {
     /// Former groups of a deleted user, of which only the DENY entries still apply.
     pub denied_only: SortedSet<String>,
     /// The groups in the user's newest OAuth token. They apply to the user's delegation tokens and to background work
-    /// on the user's behalf, since neither comes with an OAuth token. `None` until the user owns one of the two.
+    /// on the user's behalf, since neither comes with an OAuth token. `None` until the user owns a delegation token or
+    /// such work.
     pub claim: Option<GroupsClaim>,
 }
 

@@ -166,7 +166,8 @@ settings! { Reader, Topic;
         pub remote_copy_lag_ms: Option<u64> = read.get::<Option<u64>>(key!(Topic, "remote.copy.lag.ms"))
             .or(local_ms)
             .or(lag_bytes.is_none().then_some(0)),
-        /// `remote.copy.lag.bytes`, resolved in the same way. At least one of the two lags is `Some`.
+        /// `remote.copy.lag.bytes`. A setting of -1 is resolved to `local_retention_bytes`. At least one of the two
+        /// lags is `Some`.
         pub remote_copy_lag_bytes: Option<u64> = lag_bytes,
         /// `local.retention.ms`, or the total retention that it refers to; `None` keeps for ever.
         pub local_retention_ms: Option<u64> = local_ms,

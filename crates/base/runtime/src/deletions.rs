@@ -1,8 +1,8 @@
 //! Issues [permits](chronik_types::permit) to delete data, and records each for the metrics and for the node's history
 //! of deletions. Recording does no I/O, so it delays no deletion.
 //!
-//! Refused deletions are remembered too. After a recovery of the quorum, the operator's review can thus list every
-//! deletion that is waiting for confirmation.
+//! Refused deletions that would lose users' data are remembered too, up to a limit. After a recovery of the quorum, the
+//! operator's review can thus list the deletions that are waiting for confirmation.
 
 use chronik_types::permit::{Deletion, Extent, Permit, Reason, Trust};
 use chronik_types::{Name, PartitionIndex, SortedMap, TopicId};

@@ -282,7 +282,8 @@ pub trait Env: Send + Sync + 'static {
         Box::new(())
     }
 
-    /// Whether the panics of supervised tasks, coordinators and connections are caught. In a test, they fail the test.
+    /// Whether the panics of supervised tasks, coordinators and connections are caught. Test environments return false,
+    /// so that a panic fails the test.
     fn survives_panics(&self) -> bool {
         false
     }

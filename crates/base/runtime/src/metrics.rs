@@ -27,7 +27,8 @@ crate::metrics! {
         /// How many partitions this node leads, and how many of those are at min ISR, as of the latest scrape.
         pub led: Gauge;
         pub at_min_isr: Gauge;
-        /// The batches that were appended as the leader or refused, and those that count as failed in Kafka.
+        /// `batches` counts the batches that were appended as the leader or refused. `batches_failed` counts the
+        /// refused ones that Kafka's metrics would count as failed.
         pub batches: Counter;
         pub batches_failed: Counter;
     }
@@ -47,7 +48,7 @@ crate::metrics! {
         pub share_state: Arc<ShareStateMetrics>;
         /// The share sessions and share partitions.
         pub shares: Arc<ShareMetrics>;
-        /// The traffic of each topic, by name. An entry that no partition shares is dropped.
+        /// The traffic of each topic, by name. An entry is dropped once no partition holds a reference to it.
         traffic: Mutex<SortedMap<Arc<str>, Arc<Traffic>>>;
         /// The number of groups by protocol and state, as of the latest scrape.
         group_counts: Mutex<SortedMap<(Name, Name), i64>>;

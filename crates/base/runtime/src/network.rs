@@ -5,7 +5,7 @@ use std::time::Duration;
 #[derive(Clone, Debug, Default)]
 pub struct Measurements {
     pub peers: Vec<Peer>,
-    /// How long packets to nearby clients wait in a queue, if they have done so for some seconds.
+    /// The queueing delay of packets to nearby clients. `None` unless the delay has been high for some seconds.
     pub queue_delay: Option<Duration>,
 }
 

@@ -12,7 +12,7 @@ use crate::fair_queue::Key;
 pub enum Party {
     /// The node itself.
     Node,
-    /// A service, such as schedules. Its clients are the topics or groups that it works for.
+    /// A service, such as schedules. For its jobs, [`Owner::client`] is the topic or group that the job is for.
     Service(&'static str),
     /// All clients that have not authenticated yet, together.
     Strangers,

@@ -165,7 +165,7 @@ impl Page {
         }
     }
 
-    /// Returns the labels and the value of each sample of a counter or gauge, or `None` if the page lacks it.
+    /// Returns the labels and the value of each sample of a counter or gauge, or `None` if the page lacks that metric.
     pub fn samples(&self, name: &str) -> Option<impl Iterator<Item = (Vec<(&str, &str)>, f64)>> {
         let stem = name.strip_suffix("_total").unwrap_or(name);
         let Samples { text, labels, values, .. } = self.0.iter().find(|of| of.name == stem)?;

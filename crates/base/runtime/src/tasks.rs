@@ -121,7 +121,8 @@ impl Tasks {
         }
     }
 
-    /// Cancels every task and waits until all have been dropped. One of the tasks themselves must not call this.
+    /// Cancels every task and waits until all have been dropped. None of this owner's tasks may call this, because it
+    /// would cancel itself.
     pub async fn end(&self) {
         self.cancel();
         loop {

@@ -11,7 +11,7 @@ use crate::Address;
 /// A failed request.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
-    /// No response arrived, so the request may have taken effect.
+    /// No valid response arrived. The request may still have taken effect.
     #[error("{address}: {error}")]
     Call { address: Address, error: CallError },
     /// The broker responded with an error.

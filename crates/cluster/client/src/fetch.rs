@@ -53,7 +53,7 @@ pub struct Fetched {
     pub aborted: Vec<(Offset, ProducerId)>,
 }
 
-/// A batch of a client's records.
+/// A batch that is visible to a consumer, as returned by [`Fetched::batches`].
 pub struct FetchedBatch<'a> {
     entry: Entry<'a>,
     from: Offset,
@@ -277,7 +277,7 @@ impl<'a> FetchedBatch<'a> {
         let body = decompress(batch, bytes_max)?;
         for record in Records::new(batch.header(), &body) {
             let record = record?;
-            // The first batch may begin before the position.
+            // The first batch may begin before the fetch offset.
             if record.offset >= self.from && each(batch.header(), record).is_break() {
                 return Ok(ControlFlow::Break(()));
             }

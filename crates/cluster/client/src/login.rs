@@ -36,7 +36,7 @@ pub trait Credentials: Send + 'static {
     /// The mechanism is unknown, or its credentials are missing.
     fn begin(&self) -> Result<(Mechanism, Client), String>;
 
-    /// Notes that the peer has refused the login.
+    /// Notes that the login has failed: the peer has refused it, or has sent a response that cannot be used.
     fn refused(&self) {}
 
     /// Whether a session is renewed by another login on the same link. If not, the link is retired, and its channel

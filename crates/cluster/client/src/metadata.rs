@@ -89,7 +89,8 @@ impl MetadataRoute {
         Some(self.peers.channel(&broker.host, broker.port, Purpose::TopicRequests(self.bootstrap.user)))
     }
 
-    /// Returns an open channel to a bootstrap server.
+    /// Returns an open channel to a bootstrap server or, with [`Bootstrap::uses_known_brokers`], to another known
+    /// broker.
     ///
     /// # Errors
     /// No server responds. The error is the last server's.

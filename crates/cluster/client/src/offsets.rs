@@ -119,8 +119,9 @@ impl TopicClient {
 
     /// Looks up a partition's offset for a timestamp, such as [`EARLIEST`] or [`LATEST`].
     ///
-    /// A reader that has reached the latest offset has seen every append that was acknowledged before this call. The
-    /// exception is an answer from a stale leader, when neither that broker nor the route knew of the leader change.
+    /// A reader that has reached the latest offset has seen every append that was acknowledged with `acks=all` before
+    /// this call. The exception is an answer from a stale leader, when neither that broker nor the route knew of the
+    /// leader change.
     ///
     /// # Errors
     /// The leader's error if it is not retriable, else the last error when `timeout` has passed.

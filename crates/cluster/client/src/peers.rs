@@ -29,11 +29,13 @@ pub use crate::error::CallError;
 use crate::suspects::{self, SuspectedBrokers};
 use crate::{Address, Error};
 
-/// The longest that connecting may take, even if the first call's timeout is longer. The first packets may have been
-/// lost while the peer restarted, and TCP retransmits at growing intervals, so a new attempt is faster than waiting.
+/// The longest that connecting without a [`Connector`] may take, even if the first call's timeout is longer. The first
+/// packets may have been lost while the peer restarted, and TCP retransmits at growing intervals, so a new attempt is
+/// faster than waiting.
 const OPENING_MAX: Duration = Duration::from_secs(5);
 
-/// Connects to the nodes of a cluster with credentials of its own. A node reaches its own cluster by [`Env::connect`].
+/// Connects to the nodes of a cluster, using the connector's own credentials. A node needs no connector for its own
+/// cluster, which it reaches by [`Env::connect`].
 pub trait Connector: Send + Sync + 'static {
     /// Opens a link, with TLS and a login if the cluster needs them. No wait for the peer takes longer than `timeout`.
     fn connect(&self, address: &Address, timeout: Duration) -> Connecting;
@@ -315,7 +317,7 @@ impl Channel {
         })
     }
 
-    /// Sends a request that the caller has encoded, with any correlation id.
+    /// Sends a request that the caller has encoded. The correlation id in its frame is overwritten.
     pub fn send_encoded(
         self: &Arc<Self>,
         timeout: Duration,

@@ -27,7 +27,8 @@ const FOLLOWER_WAIT_MS: i32 = 500;
 const FOLLOWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl TopicClient {
-    /// Sends a fetch of one topic's partitions, without a session, at once. The response has no referrals.
+    /// Sends a sessionless fetch of one topic's partitions, without waiting for the future to be polled. Follows any
+    /// referrals, so the response has none.
     pub fn send_fetch(
         &self,
         led: &Led,

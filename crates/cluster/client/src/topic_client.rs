@@ -1,7 +1,8 @@
 //! Calls the leaders of partitions, wherever they are, and retries: [`TopicClient::scatter`].
 //!
-//! A call is abandoned as soon as the [`Route`] has other leaders, so a node does not wait out the timeout on a frozen
-//! leader. A node's requests go to the inter-broker listener, and its own principal needs the rights for them.
+//! A call is abandoned as soon as the [`Route`] shows that its broker leads none of its partitions, so a node does not
+//! wait out the timeout on a frozen leader. A node's requests go to the inter-broker listener, and its own principal
+//! needs the rights for them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -191,7 +192,7 @@ impl TopicClient {
         groups.into_values().collect()
     }
 
-    /// Awaits a call, until its broker leads none of its partitions, and stores the results.
+    /// Awaits a call and stores its results. Abandons the call once its broker leads none of the call's partitions.
     async fn attempt<T>(
         &self,
         all: &[PartitionRef],

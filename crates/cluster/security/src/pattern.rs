@@ -35,7 +35,7 @@ pub(crate) enum Case {
 }
 
 impl Case {
-    /// Reads the letter if `text` starts with one, and returns the rest.
+    /// Reads an `L` or `U` if `text` starts with one, and returns the rest.
     pub(crate) fn read(text: &str) -> (Case, &str) {
         match text.as_bytes().first() {
             Some(b'L') => (Case::Lower, &text[1..]),
@@ -103,7 +103,7 @@ impl Pattern {
     }
 
     /// Reads a replacement as Java's `Matcher` does: `$12` is group 12 if there is one, else group 1 and a `2`. With
-    /// `allows_one_unknown`, the first reference to a nonexistent group is literal text.
+    /// `allows_one_unknown`, the first `$n` that names no group is literal text, provided that the pattern has groups.
     pub(crate) fn replacement(
         &self,
         text: &str,

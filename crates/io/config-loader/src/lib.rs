@@ -111,7 +111,7 @@ fn load_prepared(
 /// Returns the remarks about a file's settings in file order, and the result of loading the file with `environment`.
 ///
 /// # Errors
-/// The file cannot be read.
+/// The file cannot be read, or a provider fails.
 pub fn review(file: &Path, environment: &[(String, String)]) -> Result<(Vec<Remark>, Result<Loaded>)> {
     let arguments = Arguments { config: Some(file.to_owned()), set: Vec::new() };
     let gathered = gather(Settings::new(), &arguments, environment)?;
@@ -146,7 +146,7 @@ fn load_with(arguments: &Arguments, environment: &[(String, String)], own_name: 
 /// The merged settings from all sources, before validation.
 struct Gathered {
     settings: Settings,
-    /// Warnings about duplicate keys and about variables that map to no key.
+    /// Warnings about duplicate keys and about ignored variables.
     repeated: Vec<String>,
     jvm: JvmOptions,
     /// Whether the built-in values were applied.
@@ -263,7 +263,7 @@ fn read_environment(
     let selected = container.map(|container| container.select(environment, warnings)).transpose()?;
     for (variable, value) in selected.as_deref().unwrap_or(environment) {
         if let Some((key, value)) = environment::setting(variable, value)? {
-            // Only warn about an unknown name, since the environment is shared with other programs.
+            // An unknown key is not an error here, since the environment is shared with other programs.
             if let Err(ConfigError::Unknown { nearest, .. }) = concern(Scope::Broker, &key, &value) {
                 let hint = nearest.map(|key| format!(" (did you mean {key}?)")).unwrap_or_default();
                 warnings.push(format!("{variable} is ignored: there is no key {key}{hint}"));

@@ -1,6 +1,7 @@
 //! Scales the default memory budgets down to fractions of the container's memory limit (docs/operate/capacity.md).
 //!
-//! The results become static settings, so DescribeConfigs shows them. What the operator has set is never changed.
+//! The results become static settings, so DescribeConfigs shows them. What the operator has set is not changed, except
+//! that -1 counts as unset.
 
 use chronik_config::{Scope, find};
 

@@ -2,7 +2,8 @@
 //! tickets.
 //!
 //! Only the first connection waits for an OAuth token, and only the first connection to each node waits for a ticket.
-//! After that, background threads renew both before they expire. Fetching them never blocks a network thread.
+//! After that, background threads renew both before they expire, except for tickets with [`Renewal::AtLogin`]. Fetching
+//! them never blocks a network thread.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;

@@ -2,8 +2,8 @@
 //!
 //! A produce request wakes the followers' connections, needs a sync, and then wakes the consumers'. tokio would wake a
 //! second thread for each of these steps, which costs more than the step itself. So tasks that become ready together
-//! form a *group*, which is a single task to tokio. Groups are bounded in size and time, and a thread that is busy
-//! forms none, so that tokio spreads a load over its threads.
+//! form a *group*, which is a single task to tokio. Groups are bounded in size and time, and a busy thread lets only
+//! one task wait in a group, so that tokio spreads a load over its threads.
 //!
 //! A group may include one blocking job, such as a small sync. Its thread polls no socket meanwhile, and no other
 //! thread is woken to do so. If the thread gets stuck, a watchdog *dissolves* the group: its tasks move to other
@@ -27,7 +27,7 @@ const TASKS_MAX: usize = 8;
 const TIME_MAX: Duration = Duration::from_millis(1);
 /// A thread is busy if it has run tasks for more than half of this time.
 const LOAD_WINDOW: Duration = Duration::from_millis(20);
-/// The watchdog dissolves a group that has run for this long, or at most twice as long.
+/// A group that has run for this long is stuck. The watchdog dissolves it before it has run for twice as long.
 const STUCK_AFTER: Duration = Duration::from_millis(40);
 
 thread_local! {
@@ -99,8 +99,9 @@ pub fn spawn(runtime: &Handle, task: Task) {
 }
 
 /// Runs short blocking `work` on this thread once the tasks of the current group are idle. `work` runs immediately, as
-/// in [`block_in_place`], if the thread has other work, runs no group, or already has a job queued. `work` is passed to
-/// `elsewhere` if another job is blocking a thread when its turn comes, or if the group is dissolved first.
+/// in [`block_in_place`], if the thread is busy, may have a yielded task, runs no group, or already has a job queued.
+/// `work` is passed to `elsewhere` if another job is blocking a thread when its turn comes, if the group has already
+/// run a job, or if the group is dissolved first.
 pub fn block_after_tasks(work: Blocking, elsewhere: impl FnOnce(Blocking) + Send + 'static) {
     let job = Job { work, elsewhere: Box::new(elsewhere) };
     let refused = WORKER.with(|worker| {

@@ -26,7 +26,7 @@ pub struct SpareBuffers(Mutex<Vec<Spare>>);
 
 struct Spare {
     bytes: BytesMut,
-    /// When the buffer is dropped, if it has grown.
+    /// The time after which the pool drops this buffer; `None` unless it has grown.
     expires: Option<Instant>,
 }
 

@@ -44,7 +44,7 @@ impl Stores {
         Ok(Stores { own: own.transpose()?, trust: trust.transpose()? })
     }
 
-    /// Returns the earliest expiry time in this side's certificate chain.
+    /// Returns the earliest expiry time in this side's certificate chains, including their CAs in the trust store.
     pub fn expires_at(&self) -> Option<chronik_types::Millis> {
         self.own.as_ref()?.expires_at(self.trust.as_ref())
     }

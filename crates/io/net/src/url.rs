@@ -1,5 +1,5 @@
 //! Reads a `file`, `http` or `https` URL into memory. Used for the keys and tokens of identity providers, to post
-//! metrics to a collector, and to call a schema registry.
+//! metrics to a collector, and to call a schema registry or the Kubernetes API server.
 
 use std::io;
 use std::path::Path;
@@ -24,7 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const DEADLINE: Duration = Duration::from_mins(1);
 /// The largest response body accepted. A provider's key set has only a few keys of some hundred bytes each.
 const PAGE_BYTES_MAX: usize = 1 << 20;
-/// The largest answer of a schema registry.
+/// The largest response body that [`exchange`] accepts. A schema registry's may be large.
 const ANSWER_BYTES_MAX: usize = 256 << 20;
 const REDIRECTS_MAX: usize = 5;
 const FORM: &str = "application/x-www-form-urlencoded";

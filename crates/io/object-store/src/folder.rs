@@ -2,8 +2,8 @@
 //! `LocalTieredStorage`.
 //!
 //! An object is written to `KEY.partial`, synced and renamed, and then the folders above it are synced. Deleting a key
-//! deletes that file too, so an interrupted upload leaves nothing behind. The root is never created: if a network file
-//! system is not mounted, segments must not end up on one broker's disk.
+//! also deletes its partial file, which an interrupted upload may have left. This module never creates the root: if a
+//! network file system is not mounted, segments must not end up on one broker's disk.
 //!
 //! A topic's name and id together may be too long for a folder's name. Such a part of a key becomes several folders,
 //! one inside the other, of which all but the last end with `+`.

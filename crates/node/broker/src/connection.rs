@@ -39,7 +39,7 @@ use crate::reply::{Reply, Started};
 const REQUESTS_MAX: usize = 1024;
 /// The most request bytes in progress per connection. A single larger request is still accepted.
 const REQUEST_BYTES_MAX: usize = 16 << 20;
-/// Requests up to this size are read regardless of the node's memory limit.
+/// A request up to this size needs no memory reservation while it is being received.
 const SMALL_BYTES: usize = 64 << 10;
 
 /// Requests up to this size are always accepted before authentication.
@@ -369,7 +369,7 @@ impl Connection {
         }
     }
 
-    /// Ends a follower's parked fetch once another request cannot start before it is answered.
+    /// Ends a follower's parked fetch if a later request is waiting to start.
     fn end_parked_fetch(&self) {
         if self.in_progress.len() > self.begun
             && let Some(wait) = self.client.waiting.lock().take()

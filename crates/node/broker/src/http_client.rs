@@ -77,8 +77,8 @@ pub struct Schemas {
 }
 
 impl Schemas {
-    /// Returns the schema version that a record's `identifier` refers to, parsed; `None` if it is unknown or
-    /// the client may not read it. This may take milliseconds.
+    /// Returns the schema version that a record's `identifier` refers to, parsed; `None` if it is unknown, the client
+    /// may not read it, or it cannot be parsed. This may take milliseconds.
     pub fn of_record(&self, place: (&str, Part), identifier: Identifier) -> Option<ParsedVersion> {
         self.parsed(self.snapshot.state.version_to_decode(place, identifier)?).ok()
     }
@@ -130,7 +130,7 @@ impl HttpClient {
         HttpClient { context: RequestContext { is_http: true, ..context }, validity: Validity::Unlimited }
     }
 
-    /// Returns the same client with the budget of a new request.
+    /// Returns the same client for its next request, which has its own throttle time and CPU time budget.
     #[must_use]
     pub fn for_next_request(&self) -> HttpClient {
         let context = RequestContext { throttle: Arc::default(), ..self.context.clone() };
@@ -293,7 +293,8 @@ impl HttpClient {
     /// `change` describes it, and the started audit record is returned.
     ///
     /// # Errors
-    /// `CLUSTER_AUTHORIZATION_FAILED`; `REQUEST_TIMED_OUT` if the audit log has not taken the user's earlier changes.
+    /// `CLUSTER_AUTHORIZATION_FAILED`; `REQUEST_TIMED_OUT` for a change while the user has too many unwritten lines in
+    /// the audit log.
     pub fn authorize_cluster(
         &self,
         operation: Operation,

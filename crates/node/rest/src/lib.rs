@@ -1,8 +1,9 @@
 //! The HTTP API of a node: the schema registry, producing and reading records, and the catalog and files of tables.
 //!
-//! The server accepts connections within the limits of the broker's listeners, does the TLS handshake, and
-//! passes them to [`Service::serve`]. A request is authenticated before its body is read. Bodies are limited
-//! in size and in time, each client has a share of the memory, and whatever may take long runs off the network threads.
+//! The server accepts connections within the limits of the broker's listeners, does the TLS handshake, and passes them
+//! to [`Service::serve`]. A request is authenticated before its body is read, except at the OAuth token endpoint, whose
+//! form holds the credentials. Bodies are limited in size and in time, each client has a share of the memory, and
+//! whatever may take long runs off the network threads.
 
 mod body;
 mod call;

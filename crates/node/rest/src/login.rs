@@ -34,7 +34,7 @@ pub(crate) struct Session {
     connected: HttpClient,
     last_login: Mutex<Option<(HeaderValue, Instant, HttpClient)>>,
     until_authenticated: Mutex<Option<Box<dyn Send>>>,
-    /// How many requests were refused before their client was known.
+    /// The failed attempts to log in: requests with wrong credentials and, until the first login, requests without any.
     refusals: AtomicU32,
 }
 

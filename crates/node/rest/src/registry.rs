@@ -57,8 +57,8 @@ pub(crate) async fn ask(call: &Call<'_>, request: Request) -> Result<Response, E
 }
 
 impl Service {
-    /// While another registry is being taken over, periodically stores its default compatibility level. Runs for as
-    /// long as the node does.
+    /// While another registry is being taken over, periodically stores its default compatibility level. Returns at once
+    /// if no URL for forwarding is configured, and otherwise runs for as long as the node does.
     pub async fn follow_takeover(self: Arc<Self>) {
         while !self.config.forward_urls.is_empty() {
             let interval = match keep_level(&self).await {

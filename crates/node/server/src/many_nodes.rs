@@ -1,5 +1,6 @@
 //! Runs several nodes in one process, each with its own environment, listeners and directories. They communicate over
-//! sockets, like nodes in separate processes, and share only the runtime.
+//! sockets, like nodes in separate processes, and share only what belongs to the process, such as the runtime and the
+//! permits for expensive requests.
 //!
 //! One node can be stopped and started again. At the end the nodes stop together, so there is no leadership handover,
 //! but their logs are closed cleanly.

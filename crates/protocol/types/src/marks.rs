@@ -69,7 +69,8 @@ marks! {
     GapAtReplacedLeader,
     /// A follower has appended records that were sent before it had confirmed the previous ones.
     RecordsSentAhead,
-    /// A follower has dropped streamed records, because it had restarted or left the partition since.
+    /// A follower has dropped streamed records, because it had since reset the partition's fetch position, or stopped
+    /// following the partition.
     StreamVoided,
     /// A follower has replaced its log with a new copy of the leader's.
     LogReplaced,

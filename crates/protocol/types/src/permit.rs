@@ -100,7 +100,7 @@ impl Reason {
 /// The set of [`Reason`]s for which the metadata is known to be current, and so may be acted on. The default is the
 /// empty set.
 ///
-/// The configuration derives it from the image, together with the settings that it applies to.
+/// `chronik_config` derives a topic's `Trust` from the metadata, together with the topic's settings.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Trust(u64);
 

@@ -212,7 +212,8 @@ faults! {
     RestoreWithoutSchemas,
     /// Tiering is switched off without asking the replicas, so the files of any of them decide where the log starts.
     UntierFromOwnFiles,
-    /// The controller treats the catalog as an ordinary topic: it can be deleted, and its retention is not pinned.
+    /// The controller treats `__remote_log_metadata` as an ordinary topic: the topic can be deleted, and its retention
+    /// is not pinned.
     ExposeCatalog,
     /// A share partition keeps its state for records that an unclean election has lost, as in Kafka.
     KeepSharePositionAfterDivergence,
@@ -263,7 +264,7 @@ faults! {
     DeleteMirroredRecords,
     /// A cut-over does not make the source refuse its producers.
     CutOverUnfenced,
-    /// A mirror reports the time since its last response as its lag, however much it has not copied.
+    /// A mirror reports a lag of 0 once the source has answered, however much it has not copied.
     UnderstateLag,
     /// A search uses the filters of records that the log has lost since.
     TrustKeyFilters,
@@ -295,7 +296,8 @@ faults! {
     TrustRecoveredMetadata,
     /// A table resumes from the state recorded in `__tables`, although the store has a newer one.
     KeepStaleTable,
-    /// New state is dated by the earlier clock, and a transaction times out by that date.
+    /// New state gets its timestamp from the earlier of the node's clock and the cluster's median clock, instead of the
+    /// later, and a transaction times out by that timestamp.
     DateByEarlierClock,
     /// Things expire by the node's own clock, however far it is ahead.
     ExpireByOwnClock,

@@ -1,5 +1,6 @@
-//! The work that one broker does for the whole mirror: it follows the source's topics, ends recoveries, and drives
-//! cut-overs. That broker is the first active one, and the controller refuses the steps of any other.
+//! The work that one broker does for the whole mirror: it follows the source's topics, ends recoveries, drives
+//! cut-overs, copies ACLs and compares schemas. That broker, the *mirror coordinator*, is the first active one. The
+//! controller refuses to let any other broker advance a topic's state.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +22,8 @@ use crate::mirror::{Mirror, View};
 use crate::survey::{defaults_here, note_empty, survey};
 use crate::{cutover, schemas};
 
-/// The time between two surveys of the source is the larger of this and `SURVEY_INTERVAL_PER_TOPIC` times the topics.
+/// The time between two surveys of the source is the larger of this and `SURVEY_INTERVAL_PER_TOPIC` times the number of
+/// the mirror's topics.
 const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
 const SURVEY_INTERVAL_PER_TOPIC: Duration = Duration::from_millis(10);
 /// How often the progress of a recovery is checked.
@@ -76,7 +78,8 @@ fn follows(state: MirrorState) -> bool {
     state == MirrorState::Mirroring || state.forwards()
 }
 
-/// Whether the source of a topic in this state should accept producers. A fence found there is not this cluster's.
+/// Whether the source of a topic in this state should accept producers. If the source's topic is fenced nonetheless, no
+/// running cut-over of this cluster has fenced it.
 pub(crate) fn needs_open_source(state: MirrorState) -> bool {
     matches!(state, MirrorState::Mirroring | MirrorState::Forwarding | MirrorState::Paused)
 }
@@ -217,7 +220,8 @@ impl Mirror {
         self.until(|view| Some(view.topics_in(|its| its == state)).filter(|topics| !topics.is_empty())).await
     }
 
-    /// Has the controller change the state of topics, if this broker is their coordinator.
+    /// Has the controller change the state of topics. The controller refuses unless this broker is the mirror
+    /// coordinator.
     pub(crate) async fn set_state(&self, topics: &[Name], state: MirrorState) -> Result<(), Error> {
         let topics = topics.iter().map(ToString::to_string).collect();
         let broker = self.cluster().node_id();
@@ -226,7 +230,8 @@ impl Mirror {
         Error::check_accepted(&self.change(call).await?)
     }
 
-    /// Like [`Mirror::set_state`], but also waits until this broker has seen the change.
+    /// Like [`Mirror::set_state`], but also waits, for at most [`SURVEY_INTERVAL`], until this broker has seen the
+    /// change.
     pub(crate) async fn set_state_and_wait(&self, topics: &[Name], state: MirrorState) -> Result<(), Error> {
         let before = self.view().topics;
         self.set_state(topics, state).await?;

@@ -13,7 +13,8 @@ use chronik_types::{Name, SortedMap, SortedSet, TopicPartition};
 #[derive(Default)]
 pub(crate) struct Followed {
     pub(crate) groups: SortedMap<Name, Group>,
-    /// The number of the latest snapshot of the source's offsets. An older snapshot never overwrites a newer one.
+    /// The number of the latest snapshot of the source's offsets. An older snapshot overwrites a newer one only if it
+    /// is a group's final copy.
     pub(crate) last_snapshot: u64,
     /// Snapshots up to this number were taken before a recovery, and are discarded.
     pub(crate) rewound: u64,

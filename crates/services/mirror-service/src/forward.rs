@@ -184,7 +184,9 @@ impl Mirrors {
     /// Checks that a valid batch for a partition can be forwarded now, and counts it as in flight.
     ///
     /// # Errors
-    /// This broker does not lead the partition or cannot commit, or the mirror is not ready. All are retriable.
+    /// This broker does not lead the partition or cannot commit, the mirror is not ready or has too many bytes in
+    /// flight, or the source's leader is unknown. All are retriable, unless the source has refused the topic's
+    /// metadata.
     pub(crate) fn prepare_forward(
         &self,
         partition: &Arc<Partition>,

@@ -3,7 +3,7 @@
 //! Batches keep their producer ids and, where possible, their bytes and epochs. Every module acts only on the mirror's
 //! settings and state in the metadata log, so any broker can take over from any other.
 //!
-//! - [`copy`] fetches the partitions that this broker leads, and [`forward`] sends their producers' batches back.
+//! - [`copy`] fetches the partitions that this broker leads, and [`forward`] sends produced batches to the source.
 //! - [`coordinator`] runs on one broker. It follows the source's topics ([`survey`]), and drives a [`cutover`].
 //! - [`follow`] copies the offsets and settings of groups, transactional ids and ACLs.
 //! - [`status`], [`check`] and [`verify`] answer commands, and fill the metrics page.

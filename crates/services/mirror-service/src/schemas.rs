@@ -50,7 +50,7 @@ pub(crate) async fn run(mirror: &Mirror) {
         let view = mirror.until(|view| has_work(view).then(|| view.clone())).await;
         match compare(mirror).await {
             Ok(comparison) => {
-                // A subject that is named after a record may be used in any topic.
+                // A subject that is named after a record type, and not after a topic, may be used in any topic.
                 let clash = comparison.clashes.iter().find(|(subject, _)| {
                     let topic = name::topic_of(subject);
                     subject.ends_with(topic) || view.topics.contains_key(topic)

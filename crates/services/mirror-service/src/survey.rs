@@ -189,8 +189,8 @@ pub(crate) fn defaults_here(cluster: &Cluster) -> SortedMap<String, String> {
     defaults.into_iter().filter_map(|one| Some((one.name.into_owned(), one.value?))).collect()
 }
 
-/// Marks the topics that exist here, and to which nothing was ever written. A consumer may have auto-created such a
-/// topic.
+/// Marks the topics that are writable here, and to which nothing was ever written. A consumer may have auto-created
+/// such a topic. Also sets `defaults_here` for every topic that exists here.
 pub(crate) async fn note_empty(cluster: &std::sync::Arc<Cluster>, survey: &mut Survey) {
     let image = cluster.image();
     let client = cluster.topic_client("mirror");

@@ -2,7 +2,8 @@
 //!
 //! That level is in the other registry's configuration file, and would be lost when that registry is shut down. So
 //! every broker asks the other registry's leader for the level, and appends it to the topic. This is the only record
-//! written while another registry leads. It is safe because it configures an unused subject.
+//! written while another registry leads. The record is harmless to that registry, which reads it as the config of an
+//! unused subject.
 
 use chronik_registry::api::Response;
 use chronik_registry::model::Level;

@@ -1,9 +1,10 @@
 //! The schema registry of a broker. It consumes `_schemas`, serves reads from the resulting state, and sends writes
 //! to the leader of that topic's partition.
 //!
-//! A request is first evaluated against this node's state, and answered at once if it succeeds without a write.
-//! Otherwise the node catches up with the topic and tries again, so that stale state causes no error. A request that
-//! still needs a write is forwarded to the leader (`write.rs`), which evaluates it again.
+//! A request is first evaluated against this node's state, and answered at once if it succeeds without a write. If it
+//! fails with an error that stale state could cause, the node catches up with the topic and tries again. A few
+//! requests, such as compatibility tests, always catch up first. A request that needs a write is forwarded to the
+//! leader (`write.rs`), which evaluates it again.
 
 mod follow;
 mod group;

@@ -199,7 +199,8 @@ impl Registry {
         Some(findings)
     }
 
-    /// Returns whether the batch is valid, as far as a quick check shows. `budget` is in payload bytes.
+    /// Returns whether the batch is valid, as far as a quick check shows. `budget` is how many bytes may still be
+    /// decoded on this thread. If the check decodes payloads, the batch's size is subtracted from the budget.
     fn passes_quickly(&self, produced: &Produced, budget: &mut usize) -> bool {
         let Validation { key, value, .. } = produced.validation;
         if key.into_iter().chain(value).any(|check| check.decodes) {
@@ -215,8 +216,9 @@ impl Registry {
 
     /// Checks a batch on another thread.
     ///
-    /// Errors: `INVALID_RECORD` with the records concerned; `NOT_ENOUGH_REPLICAS`, which every producer
-    /// retries, while the registry is unavailable; `REQUEST_TIMED_OUT` once the request's budget is spent.
+    /// Errors, only if the topic rejects invalid records: `INVALID_RECORD` with the records concerned;
+    /// `NOT_ENOUGH_REPLICAS`, which every producer retries, while the registry is unavailable; `REQUEST_TIMED_OUT` once
+    /// the request's budget is spent.
     async fn validate(
         self: &Arc<Self>,
         requester: &dyn Compute,

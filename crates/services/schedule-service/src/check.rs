@@ -1,5 +1,6 @@
-//! The Produce hook for schedule topics. It checks that the producer may write to the schedule's target topic, and
-//! that each record is a valid request to deliver or cancel.
+//! The Produce hook for schedule topics. It checks that each record is a valid request to deliver or cancel. For a
+//! delivery, the schedule's owner must also be authorized, and no DENY ACL may forbid the producer to write to the
+//! target topic.
 
 use chronik_broker_core::produce::{Arrival, ProduceHook, Refused, Route, Sender};
 use chronik_calls::headers::{self, Request};
@@ -121,7 +122,8 @@ impl ProduceHook for Schedules {
 /// Checks the records of a batch. Returns whether any asks for a delivery.
 ///
 /// # Errors
-/// `INVALID_RECORD`, with the reason for each invalid one; `MESSAGE_TOO_LARGE` beyond 8 MiB of uncompressed records.
+/// `INVALID_RECORD`, with the reasons for up to `ERRORS_MAX` invalid records; `MESSAGE_TOO_LARGE` if the records
+/// decompress to more than the limit (see `PLAIN_BYTES_MAX`).
 fn check_records(
     sender: &dyn Sender,
     batch: &Validated,

@@ -14,7 +14,8 @@ use parking_lot::Mutex;
 
 use crate::store::{Fault, UNCLAIMED_BYTES_MAX};
 
-/// How many copies of a record can be in memory at once: in a page, the outbox, a checkpoint, a round and its request.
+/// How many copies of each record to reserve memory for. A record can be in several places at once, such as a page, the
+/// outbox, a checkpoint, a round and its request.
 const COPIES: usize = 6;
 /// How long a task may hold memory that others wait for, while it waits for replicas or for its target.
 const HOLD_MAX: Duration = Duration::from_secs(5);

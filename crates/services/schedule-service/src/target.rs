@@ -1,6 +1,6 @@
 //! The topic that a schedule delivers to: whether it can take records, and sending a round until it is settled.
 //!
-//! Rounds go through Produce, so the target's validation applies, and the quotas of the client id
+//! Rounds go through Produce, so they are subject to the target's validation, and to the quotas of the client id
 //! `chronik-schedule-TARGET`.
 
 use std::sync::Arc;
@@ -42,7 +42,7 @@ pub(crate) struct Target {
     pub(crate) bytes_max: usize,
 }
 
-/// Checks that the owner of a schedule may still send its records to the target.
+/// Checks that the owner of a schedule still has Read on the schedule and Write on the target.
 pub(crate) fn authorize(cluster: &Cluster, schedule: &str, target: &str) -> Result<(), GrantError> {
     cluster.authorize_owner(GrantKind::Schedule, schedule, Operation::Write, target)?;
     cluster.authorize_owner(GrantKind::Schedule, schedule, Operation::Read, schedule)

@@ -312,8 +312,8 @@ impl Task<'_> {
         Ok(next.map(|at| Duration::from_millis(at.0.saturating_sub(now.0).max(0).unsigned_abs())))
     }
 
-    /// Counts and logs the cancellations that matched no record. Their producers cannot be told, since a cancellation
-    /// is acknowledged before its record is looked for.
+    /// Counts the cancellations that matched no record, and logs a warning if the schedule has several partitions.
+    /// Their producers cannot be told, since a cancellation is acknowledged before its record is looked for.
     fn report_unmatched(&mut self) {
         let mut offsets = std::mem::take(&mut self.store.unmatched);
         offsets.retain(|offset| *offset >= self.loaded_end);

@@ -145,7 +145,7 @@ impl Shape {
         if self.nodes.len() > NODES_MAX { Err(TooWide) } else { Ok(self.nodes.len() - 1) }
     }
 
-    /// Counts the names of a field, which are copied for each use of its type.
+    /// Adds a field's name to `name_bytes`, since the name is copied for each use of the enclosing type.
     pub(crate) fn field(&mut self, field: Field) -> Result<Field, TooWide> {
         self.name_bytes += size_of::<String>() + field.name.len();
         if self.name_bytes > NAME_BYTES_MAX { Err(TooWide) } else { Ok(field) }

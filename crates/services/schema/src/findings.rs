@@ -1,7 +1,7 @@
 //! The incompatibilities that a comparison has found so far.
 //!
-//! Two large schemas can differ in more places than anybody reads. Only the first few of each kind are put
-//! into words and kept, so the set of kinds is always complete.
+//! Two large schemas can differ in more places than anybody reads. Only the first few of each kind are put into words
+//! and kept. The limit is per kind, so that no kind is missing from the result.
 
 use chronik_types::SortedMap;
 

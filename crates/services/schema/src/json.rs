@@ -70,7 +70,7 @@ impl Json {
     /// Parses one value as RFC 8259 defines it. Of members with the same name, the last value counts.
     ///
     /// # Errors
-    /// The text is not exactly one JSON value, or is nested too deeply.
+    /// The text is not exactly one JSON value, is nested too deeply, or has too many values.
     pub fn parse(text: &str) -> Result<Json, SyntaxError> {
         Json::parse_with(text, Leniency::default())
     }
@@ -90,7 +90,7 @@ impl Json {
     /// Parses the value at the start of `text`, and returns it with what follows it.
     ///
     /// # Errors
-    /// The text does not start with a JSON value, or the value is nested too deeply.
+    /// The text does not start with a JSON value, or that value is nested too deeply or contains too many values.
     pub fn parse_first(text: &str) -> Result<(Json, &str), SyntaxError> {
         let mut parser = Parser { text, ..Parser::default() };
         Ok((parser.value(0)?, parser.rest()))

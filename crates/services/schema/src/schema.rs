@@ -61,7 +61,8 @@ pub enum Checks {
 pub enum Policy {
     #[default]
     Strict,
-    /// An optional property may be added to an open object, and removed from a closed one.
+    /// An optional property may be added to an open object, a property may be removed from a closed one, and
+    /// `additionalProperties` and `unevaluatedProperties` may become stricter.
     Lenient,
 }
 
@@ -89,7 +90,7 @@ pub enum Rendering {
     Resolved,
     /// A Protobuf `FileDescriptorProto` in base64.
     Serialized,
-    /// Protobuf without extensions and custom options.
+    /// Protobuf without extensions, and without custom options other than Confluent's.
     IgnoreExtensions,
 }
 
@@ -258,7 +259,8 @@ impl Schema {
         }])
     }
 
-    /// Returns the changes from `previous` to this schema that are compatible, and yet change values.
+    /// Returns the changes from `previous` to this schema that are compatible, and yet change old values or make them
+    /// invalid.
     pub fn hazards(&self, previous: &Schema) -> Vec<Hazard> {
         both!(self, previous, (a, b) => a.hazards(b), else Vec::new())
     }
@@ -386,7 +388,7 @@ impl Schema {
     /// Reads a payload into `sink`, using one of this schema's plans. After an error, the sink may hold partial data.
     ///
     /// # Errors
-    /// The payload does not match the schema, or is too large for the sink.
+    /// The payload cannot be decoded, or is too large for the sink. A JSON payload is not validated against its schema.
     pub fn read_columns(
         &self,
         plan: &Plan,

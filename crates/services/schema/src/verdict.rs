@@ -16,7 +16,7 @@ pub struct Incompatibility {
     pub remedy: String,
 }
 
-/// A change that passes the compatibility rules, although readers would get wrong values.
+/// A change that passes the compatibility rules, although readers would get wrong values or refuse old records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hazard {
     /// The name of the rule, such as `DECIMAL_SCALE_CHANGED`.

@@ -64,7 +64,8 @@ impl Queue {
         waiting.unwrap_or_default()
     }
 
-    /// Delivers or cancels these records, or all that are paused before a retry. Returns how many it has changed.
+    /// Delivers or cancels these records, or all that are paused before a retry. One call cancels a limited number of
+    /// records. Returns how many it has changed.
     ///
     /// # Errors
     /// The share partition has closed, or a cancellation is not durable and may or may not take effect.

@@ -227,8 +227,9 @@ impl Queue {
         Ok(StoredState { state_epoch, ..kept })
     }
 
-    /// Stores this leader's epoch with a state that has none, as after an offset reset. The next leader needs it to
-    /// check the state against its log.
+    /// Stores this leader's epoch as the `log_epoch` of a state that has none, as after an offset reset. The next
+    /// leader needs that epoch to check the state against its log. Does nothing unless the start offset is above the
+    /// log start and at most the high watermark.
     async fn tie_to_log(&self, stored: StoredState) -> Result<StoredState, ErrorCode> {
         let start_offset = stored.start_offset;
         let log = self.log_offsets().map_err(|refusal| refusal.code)?;

@@ -175,7 +175,7 @@ impl Queue {
         }
     }
 
-    /// Forgets the locks, and fails the requests that wait.
+    /// Closes the share partition: forgets its record locks, and fails the requests that wait for a write or a check.
     pub(super) fn close(&self, closure: Closure) {
         self.change(|state, _| self.close_locked(state, closure));
     }

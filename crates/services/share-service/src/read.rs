@@ -144,7 +144,8 @@ impl Queue {
         }
     }
 
-    /// Estimates how many bytes a fetch could get, without reading. `None` if waiting would add nothing.
+    /// Estimates how many bytes a fetch could get, without reading. `None` if the fetch should not wait: more is
+    /// available than one read returns, or there is no estimate, as after an error.
     pub fn available_bytes(&self, bytes_max: usize, rules: Rules) -> Option<usize> {
         let log = self.log_offsets().ok()?;
         let first = self

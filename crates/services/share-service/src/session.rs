@@ -183,7 +183,7 @@ impl Sessions {
     /// Returns the partitions that are new.
     ///
     /// # Errors
-    /// `SHARE_SESSION_LIMIT_REACHED`; the session is closed.
+    /// `SHARE_SESSION_LIMIT_REACHED` if there are too many partitions. The session is then closed.
     pub fn update(
         &self,
         session: &Session,
@@ -280,7 +280,7 @@ impl Session {
         self.state.lock().partitions.is_empty()
     }
 
-    /// Whether the partition existed when it was added.
+    /// Whether the partition was known and authorized when it was added.
     pub fn has_known(&self, id: PartitionId) -> bool {
         self.state.lock().partitions.get(&id).is_some_and(|entry| entry.was_known)
     }

@@ -3,7 +3,8 @@
 //! It follows the log, finishes writes, checks the stored state, writes dead letters, and has the one timer. Each of
 //! these is a loop of its own, and the first that ends closes the share partition.
 //!
-//! While the group is suspended after panics, or the service is paused, nothing is loaded and fetches are empty.
+//! While the group is suspended after panics, or the service is paused, the task does not load its share partition, and
+//! fetches from it are empty until it is loaded.
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};

@@ -90,7 +90,8 @@ impl Pending {
 }
 
 impl Queue {
-    /// Applies a member's acknowledgements while the request is being started. Renewals need no write.
+    /// Applies a member's acknowledgements at once, without waiting for their write. Returns `None` if they need no
+    /// write, as with renewals.
     ///
     /// # Errors
     /// Those of [`chronik_replica::share::SharePartition::acknowledge`].

@@ -291,7 +291,8 @@ impl Tables {
         Ok(tables)
     }
 
-    /// Returns the table of the built-in catalog with this id, as far as this broker knows.
+    /// Returns the entry of the table with this id, as far as this broker knows. The table may be in an outside
+    /// catalog.
     pub fn find(&self, id: &str) -> Option<Arc<Entry>> {
         let state = self.catalog.state.lock();
         state.partitions.iter().flat_map(|one| one.entries.values()).find(|entry| entry.id == id).cloned()

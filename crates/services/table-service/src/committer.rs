@@ -47,7 +47,7 @@ struct Committer<'a> {
     progress: Progress,
     cache: KeyCache,
     job: Option<RunningJob>,
-    /// The answer to the first request, while its change is being committed.
+    /// The answer to the oldest waiting request, while its change is being committed.
     answer: Option<Answer>,
     /// The ingestion round of the current pass (the actions between two waits), reported when the pass has succeeded.
     round: Option<Round>,
@@ -261,8 +261,8 @@ impl<'a> Committer<'a> {
             self.handle.monitor.note_progress();
         }
         if let Some(round) = self.round.take() {
-            // The pass has asked for its deletion permits when it planned retention. An upsert table also deletes rows
-            // in its rounds, so it needs a complete round first.
+            // The pass asked for its deletion permits when it planned retention. An upsert table also deletes rows in
+            // its rounds, so it has asked for all permits only after a complete round.
             if self.table.mode != TableMode::Upsert || round.is_complete && round.problem.is_none() {
                 self.handle.state.lock().has_asked = true;
             }
@@ -434,7 +434,8 @@ impl<'a> Committer<'a> {
     async fn expire(&mut self, snapshots: Vec<i64>) -> Result<(), Failure> {
         let deletion = crate::deletion(Reason::Obsolete, &self.entry, Extent::Rows(0));
         let Some(permit) = self.tables.permit(deletion) else { return Ok(()) };
-        // An outside catalog orders only commits that add a snapshot. This one adds none, so it keeps the version.
+        // An outside catalog orders only commits that add a snapshot. An expiry adds none, so in such a catalog it
+        // keeps the table's version.
         let version = self.entry.outside.is_none().then(|| self.table.next_version());
         let updates = version.into_iter().chain([Update::remove_snapshots(snapshots, &permit)]).collect();
         self.publish(updates, self.table.manifests.clone()).await

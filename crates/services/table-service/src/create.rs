@@ -43,7 +43,7 @@ pub(crate) fn succession(folder: &str) -> Option<&str> {
 }
 
 impl Tables {
-    /// Records the entry of a new table, and in the same commit that it replaces `old`.
+    /// Records the entry of a new table. If that table replaces `old`, the same write marks `old` as replaced.
     pub(crate) async fn create_entry(
         &self,
         handle: &Handle,
@@ -214,8 +214,8 @@ impl Tables {
         Err(CatalogError::TableLost.into())
     }
 
-    /// Checks that the folder which a catalog has chosen for a new table is unused. The table keeps that folder, even
-    /// if the catalog reports another one later.
+    /// Checks that the folder which a catalog has chosen for a new table is unused. The table is tied to that folder:
+    /// if the catalog reports another one later, loading the table fails.
     async fn check_unused(&self, entry: &Entry, folder: &str) -> Result<(), Failure> {
         let is_in = |inner: &str, outer: &str| self.files.confine(inner, outer).is_ok();
         if is_in(folder, &entry.location) {
@@ -298,7 +298,7 @@ impl Tables {
         }
         let mut objects = self.files.store.list(&format!("{origin}/")).await?;
         objects.retain(|object| names::is_metadata(&object.key));
-        // A dropped table may have left files beside its successor. Within a table, names begin with the version.
+        // A dropped table may have left files beside its successor, so take the newest table's highest version.
         let Some((newest, last)) = newest_metadata(&objects) else { return Ok(None) };
         let url = self.files.url(&last.key, false);
         let failed = |source: Failure| Failure::Origin { folder: origin.clone(), source: source.into() };

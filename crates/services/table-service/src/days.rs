@@ -39,7 +39,8 @@ pub(crate) type Accounts = SortedMap<TopicId, Account>;
 /// The file overhead that the producers of one topic have caused at this broker. Times are from the monotonic clock.
 #[derive(Default)]
 pub(crate) struct Account {
-    /// The days whose files are paid for, until the table's next round is due.
+    /// The days whose files are paid for. They are forgotten at `days_until`, after one commit interval of the table or
+    /// `REFILL`, whichever is shorter.
     days: SortedSet<i32>,
     days_until: Duration,
     /// When the topic has regained all that it has used of its allowance.
@@ -183,7 +184,7 @@ impl Tables {
         };
         check_time()?;
         let mut survey = Survey::default();
-        // A larger batch becomes a single bad record.
+        // A batch that cannot be decompressed within the limit becomes a single bad record, so it is not charged.
         let body = decompress_body(batch.header().codec()?, batch.body(), DECOMPRESSED_BYTES_MAX)
             .unwrap_or_default();
         let records = || Records::new(batch.header(), &body).map_while(Result::ok);

@@ -1,4 +1,5 @@
-//! Erases rows of an append table by rewriting the affected files without them, in one commit.
+//! Erases rows of a table by rewriting the affected files without them, in one commit. An upsert table allows this only
+//! after it has been replaced or its topic has been deleted.
 //!
 //! The erasure is complete once the earlier snapshots have expired and a sweep has deleted the old files.
 
@@ -69,7 +70,8 @@ impl Search {
 }
 
 impl Tables {
-    /// Returns the change that erases the selected rows, if there are any.
+    /// Returns the change that erases the selected rows and records their offsets. There is no change in a dry run, or
+    /// if there is neither a row to erase nor a new offset to record.
     pub(crate) async fn erase(
         &self,
         (table, entry): (&Table, &Entry),

@@ -6,7 +6,8 @@ use chronik_metadata::cluster::TABLES_TOPIC;
 use chronik_runtime::store::StoreError;
 use chronik_types::ErrorCode;
 
-/// Why a piece of work was not done. The committer tries again after a backoff.
+/// Why a piece of work was not done. A client's request fails with it. The committer retries its own work after a
+/// backoff.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
     #[error("the object store fails: {0}")]

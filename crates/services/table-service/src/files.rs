@@ -1,4 +1,4 @@
-//! Reads the files of tables from the object store, and checks them.
+//! Reads, checks, writes and deletes the files of tables in the object store.
 //!
 //! Tables name their files by URL. Those of the built-in catalog begin with `s3://` whatever the store is, since the
 //! brokers serve them by S3's protocol. Those of an outside catalog have the store's own URL.
@@ -76,7 +76,8 @@ fn malformed(path: &str, problem: String) -> Failure {
     unreadable(path)(chronik_table::Error::Malformed(problem))
 }
 
-/// A cache of facts about files, by URL. Files never change, but any broker may delete them, so entries expire.
+/// A cache of facts about files, by URL. Files never change, but any broker may delete them, so the cache is cleared
+/// from time to time, though only when an entry is added.
 #[derive(Default)]
 struct Cache<T> {
     entries: SortedMap<String, T>,

@@ -1,7 +1,8 @@
 //! Passes each table's next offsets to this broker's replicas, so that retention and compaction stop at those offsets.
 //!
-//! The log of a topic with a table keeps all records until this task tells it the table's next offset. There are two
-//! exceptions:
+//! The log of a topic with a table keeps all records until this task tells it the table's next offset. A stopped table
+//! holds the log only until its `held_until_ms`, and a topic that `chronik tier restore` fills is not held at all.
+//! There are two more exceptions:
 //!
 //! - On a full disk retention goes ahead, and the table records the offsets that it has missed. Compacted topics are
 //!   still held, because there the table could not tell what it has missed.

@@ -426,7 +426,7 @@ impl<'a> Ingest<'a> {
         let mut schemas =
             self.schemas(false).await.unwrap_or_else(|_| Arc::new(|_, _| convert::Lookup::Unknown));
         let owner = Owner::service(SERVICE, &self.topic);
-        // A record is in memory decompressed, and as a row that may exceed the buffer.
+        // Reserve for two copies of a record: the decompressed one, and its row, which may exceed the buffer's limit.
         let working_bytes = 2 * fetched.decompressed_bound();
         loop {
             let memory = self.tables.cluster.budget.reserve(&owner, working_bytes).await;
@@ -553,7 +553,8 @@ impl Batch {
                 self.compacted += overlap(from..position.next, expected..header.base_offset());
             }
             expected = entry.next_offset();
-            // The position may be past a gap of compaction, in which the last epoch has ended.
+            // Also note the epoch of an unread batch that starts at the position. The previous epoch may have ended in
+            // a gap that compaction has left below the position.
             if let Entry::Batch(batch) = entry
                 && batch.header().base_offset() <= position.next
             {

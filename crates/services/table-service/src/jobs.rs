@@ -103,8 +103,8 @@ impl Tables {
         Ok(objects)
     }
 
-    /// Deletes the files of expired snapshots, and those of commits that have failed. Returns whether no file with erased
-    /// rows is left.
+    /// Deletes the files of expired snapshots, and those of commits that have failed. Returns whether the sweep was
+    /// permitted and has left no file with erased rows.
     pub(crate) async fn sweep(&self, table: &Arc<Table>, entry: &crate::Entry) -> Result<bool, Failure> {
         let Some(permit) = self.permit(crate::deletion(Reason::Obsolete, entry, Extent::Rows(0))) else {
             return Ok(false);

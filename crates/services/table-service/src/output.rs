@@ -62,7 +62,8 @@ impl<'a> Output<'a> {
         self.written.len()
     }
 
-    /// Adds a row group: to the open file if that has this partition and these columns, and otherwise to a new one.
+    /// Adds a row group to the open file if that file has this partition and these columns and is not full, and
+    /// otherwise to a new file.
     pub(crate) async fn write(
         &mut self,
         partition: PartitionValue,

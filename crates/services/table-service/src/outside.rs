@@ -103,7 +103,8 @@ impl<'a> Client<'a> {
             .metadata()
     }
 
-    /// Commits `updates` if the table's metadata is still `before`, and returns the new metadata.
+    /// Commits `updates` if the table still has the id, current snapshot and schema of `before`, and returns the new
+    /// metadata.
     pub(crate) async fn commit(
         &self,
         name: &str,

@@ -175,7 +175,8 @@ impl Verifier<'_> {
             let visit = move |comparison: &mut Comparison, schemas: Schemas<'_>| {
                 for batch in fetched.batches() {
                     let end = batch.entry().next_offset();
-                    // The rest of an unreadable batch has one row, which matches no record. Leave the batch out.
+                    // The rest of an unreadable batch has one row, which matches no record. So require a record only
+                    // for the rows after this batch.
                     if batch.for_each_record(|record| pass(comparison, index, &record, schemas)).is_err() {
                         comparison.trim((index, end));
                     }

@@ -25,7 +25,7 @@ pub const VALUE: &str = "_kafka_value";
 pub const SCHEMA: &str = "_kafka_schema";
 pub const EXTRA: &str = "_kafka_extra";
 pub const DECODED_KEY: &str = "_kafka_decoded_key";
-/// The prefix of Chronik's own columns, which are all columns that come from neither a schema nor a declaration.
+/// The prefix of Chronik's own columns, such as those above.
 pub const OWN_PREFIX: &str = "_kafka_";
 
 /// The highest id of a column that is accepted from a catalog. Buffers are indexed by id.

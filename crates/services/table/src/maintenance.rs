@@ -20,7 +20,7 @@ const DAY_MS: i64 = 86_400_000;
 const FAN_IN: usize = 10;
 /// The number of small files that triggers a merge in the partition of a past day, whatever their sizes.
 const FAN_IN_PAST: usize = 4;
-/// A file of this size is merged with no other.
+/// A larger file is merged only to drop its deleted rows.
 const FINAL_BYTES: u64 = 64 << 20;
 /// The most that one commit rewrites, unless a single file is larger.
 const MERGE_BYTES_MAX: u64 = 256 << 20;
@@ -75,7 +75,8 @@ impl Policy {
         Duration::from_millis(shortest / 4).clamp(INTERVAL_MIN, INTERVAL_MAX)
     }
 
-    /// Returns by when the files that a commit has removed at `ms` are deleted, unless the store fails.
+    /// Returns the deadline for deleting the files that a commit has removed at `ms`, or `None` if the table is not
+    /// maintained. The deadline holds unless the store fails.
     pub fn deadline_ms(&self, ms: i64) -> Option<i64> {
         let expiry = self.snapshot_retention_ms.saturating_add(self.snapshot_retention_ms / 4);
         let delay = (self.interval() + SWEEP_TIME).as_millis() as u64;

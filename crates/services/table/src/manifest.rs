@@ -241,8 +241,8 @@ impl Spec {
         record("manifest_entry", entry).to_string()
     }
 
-    /// Encodes a manifest for the snapshot in `listed`, and fills in all fields of `listed` except the path. `schema`
-    /// is the table's schema.
+    /// Encodes a manifest for the snapshot in `listed`, and fills in the size, spec id, counts, lowest sequence number
+    /// and partition summary of `listed`. `schema` is the table's schema.
     pub(crate) fn encode(
         &self,
         listed: &mut Listed,

@@ -19,7 +19,8 @@ use crate::columns::{self, Columns};
 
 /// How many earlier files of metadata are kept, for readers that are about to open one.
 const FORMER_MAX: usize = 10;
-/// Once a metadata file holds this many snapshots, it becomes an archive, and the next file leaves them out.
+/// Once a metadata file holds this many snapshots, it becomes an archive, and the next file leaves out all of them but
+/// the newest.
 const SNAPSHOTS_MAX: usize = 32;
 /// The branch that is written.
 pub(crate) const MAIN: &str = "main";
@@ -78,7 +79,8 @@ pub struct Snapshot {
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Update {
-    /// Adds a schema, with its id and the last id of a column, and makes it the current one.
+    /// Adds a schema, whose JSON includes its id, and makes it the current one. The number is the highest column id
+    /// that the table has used.
     Schema(Value, i32),
     /// Adds a snapshot, and makes it the current one.
     Snapshot(Snapshot),
@@ -244,7 +246,8 @@ impl Metadata {
         })
     }
 
-    /// Returns the body of the request that commits `updates` in an outside catalog, unless the table has changed.
+    /// Returns the body of the request that commits `updates` in an outside catalog. The catalog refuses the request if
+    /// the table's id, current snapshot or schema has changed.
     pub fn commit_request(&self, updates: &[Update]) -> Value {
         let parent = self.current().map(|snapshot| snapshot.snapshot_id);
         let requirements = json!([

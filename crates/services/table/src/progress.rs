@@ -53,7 +53,7 @@ pub struct Progress {
     /// about.
     pub warnings: SortedMap<String, String>,
     /// The end offset of each partition when the table began. Records that compaction has removed below it do not count
-    /// as missed.
+    /// as missed. Cleared if the table has been switched off.
     pub first_ends: Vec<i64>,
     /// Whether the table has been closed since before its first row.
     is_closed: bool,
@@ -275,7 +275,7 @@ impl Progress {
     }
 
     /// Adds positions for a topic's new partitions. A partition that is added after the table's first commit is read
-    /// from offset 0, so that any record deleted before then counts as missed.
+    /// from offset 0, so that any record which is deleted before the table reads it counts as missed.
     pub fn extend(&mut self, partitions: usize) {
         let start = if self.positions.is_empty() { Offset::NONE } else { Offset::ZERO };
         self.positions.resize(partitions.max(self.positions.len()), Position::at(start));

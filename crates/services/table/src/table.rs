@@ -1,7 +1,7 @@
 //! A table at one commit, and what the next commit writes.
 //!
-//! [`Table::prepare`] is a function of the table, the change and one random number. Nothing that it returns counts until
-//! a catalog has taken its updates.
+//! [`Table::prepare`] is a function of the table, the change, the time and one random number. Its result takes effect
+//! only when a catalog has committed the updates.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ use crate::upsert::{Hasher, ROW_KEY};
 const VERSION: &str = "chronik.version";
 /// The property with the format version of all `chronik.*` properties, and the version that this release knows.
 const FORMAT: (&str, &str) = ("chronik.format-version", "0");
-/// The property with the fields that the columns hold.
+/// The property that records which field each renamed column holds, and which columns are unions.
 const SOURCES: &str = "chronik.columns";
 
 /// A manifest with fewer entries is rewritten by the next commit that adds files of its kind (data or deletes).
@@ -45,7 +45,7 @@ pub struct Table {
 /// What a commit does to a table's files.
 #[derive(Default)]
 pub struct Change {
-    /// Columns that the added files fit, if they are not the table's.
+    /// The table's columns after the commit, which the added files fit. `None` keeps the current columns.
     pub columns: Option<Arc<Columns>>,
     pub added: Vec<DataFile>,
     /// The paths of the files to remove, which must be in the current snapshot.

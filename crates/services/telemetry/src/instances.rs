@@ -59,7 +59,8 @@ impl Instance {
     /// Admits a request for the subscription at the elapsed time `now`.
     ///
     /// # Errors
-    /// `THROTTLING_QUOTA_EXCEEDED` within an interval of the last request.
+    /// `THROTTLING_QUOTA_EXCEEDED` within an interval of the last request, unless that request was a push whose error
+    /// told the client to get its subscription again.
     pub fn ask(&mut self, now: Duration) -> Result<(), ErrorCode> {
         let may_ask_early = std::mem::take(&mut self.may_ask_early);
         if self.is_due(now) {

@@ -103,7 +103,7 @@ impl<'a> Payload<'a> {
             match (number, field) {
                 (1, Bytes(bytes)) => name = text(bytes)?,
                 (3, Bytes(bytes)) => unit = text(bytes)?,
-                // The others are histograms and summaries.
+                // Fields 9 to 11 are histograms and summaries.
                 (GAUGE | SUM | 9..=11, Bytes(bytes)) => (kind, data) = (number, bytes),
                 _ => {}
             }
@@ -166,8 +166,8 @@ impl<'a> Payload<'a> {
     }
 }
 
-/// Reads a `NumberDataPoint`. Returns it unless it has no finite value (Java sends NaN for the average of nothing), and
-/// whether all its attributes are usable.
+/// Reads a `NumberDataPoint`. Returns the point and whether all its attributes are usable. The point is `None` if it
+/// has no finite value (Java sends NaN for the average of nothing).
 fn point(message: &[u8]) -> Result<(Option<Point<'_>>, bool), Malformed> {
     let mut attributes = Vec::new();
     let mut start = 0;

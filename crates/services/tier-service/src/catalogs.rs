@@ -238,8 +238,8 @@ impl Tiering {
         if self.remote.followed(at, |followed| followed.next) != Some(fetched.from) {
             return;
         }
-        // Compaction may have removed the deletion of a segment that this catalog has. Only a reader that has just begun
-        // at the start of the partition is sure to find that record.
+        // Compaction may have removed the deletion record of a segment that this catalog has. A gap is safe only while
+        // loading from the start of the partition, since an upload's records are removed well before its deletion's.
         let has_gap = read.is_ok() && fetched.from.plus(values.len() as i64) < fetched.next;
         if has_gap
             && (progress.is_resumed || self.remote.followed(at, |it| it.current_at.is_some()) == Some(true))

@@ -1,4 +1,5 @@
-//! Deletes objects: those of segments whose deletion has begun, and all of a topic that is gone or no longer tiered.
+//! Deletes objects: those of segments whose deletion has begun, and all those of a topic that is gone, or whose tiering
+//! was switched off with `remote.log.delete.on.disable`.
 //!
 //! One broker per partition of `__remote_log_metadata` does this for all the segments recorded there, even if their own
 //! partitions have no leader or replica left. It never lists the bucket, and deletes only segments in the catalog.
@@ -186,7 +187,7 @@ impl Cleanup {
         outcome.map(|()| is_full && failures == 0)
     }
 
-    /// Begins the deletion of all segments of the topics that are gone or no longer tiered, oldest first.
+    /// Begins the deletion of all segments of the topics for which [`Tiering::is_wanted`] is false, oldest first.
     async fn condemn_unwanted(&self, tiering: &Tiering) -> Result<(), Failure> {
         let image = tiering.cluster.image();
         let mut unwanted = Vec::new();

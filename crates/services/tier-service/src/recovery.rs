@@ -1,8 +1,8 @@
 //! The bucket's part in a recovery of the quorum (docs/design/quorum-recovery.md#the-bucket).
 //!
-//! The bucket is one more replica of a tiered partition, and may be the most complete one. So before a broker reports its
-//! log for the election, it makes the catalog agree with the bucket, and lets the log catch up with it. The partition
-//! has no leader meanwhile, so nothing is uploaded or appended.
+//! The bucket is one more replica of a tiered partition, and may be the most complete one. So before a broker reports
+//! its log for the election, it brings first the catalog and then the log up to date with the bucket. The partition has
+//! no leader meanwhile, so nothing is uploaded or appended.
 
 use std::convert::Infallible;
 use std::sync::Arc;

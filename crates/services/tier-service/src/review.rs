@@ -41,8 +41,8 @@ pub(super) async fn pending_deletions(tiering: Arc<Tiering>) -> Pending {
 }
 
 impl Tiering {
-    /// Adds what [`super::expire`] would delete of this broker's partitions, and the segments that their logs do not use.
-    /// Blocks.
+    /// Adds what [`super::expire`] would delete of this broker's partitions, and the segments that their logs do not
+    /// use. Blocks.
     fn add_expiring(&self, pending: &mut Pending) {
         let now = self.cluster.clocks.date(self.env());
         let image = self.cluster.image();
@@ -78,7 +78,8 @@ impl Tiering {
         pending.unknown.extend(loading);
     }
 
-    /// Adds the catalog's partitions that the metadata does not tier, and the `listed` segments that it lacks. Blocks.
+    /// Adds the catalog's partitions that are unknown or not tiered in the cluster's metadata, and the `listed`
+    /// segments that the catalog lacks. Blocks.
     fn add_unserved(&self, pending: &mut Pending, listed: &[Listed]) {
         let image = self.cluster.image();
         let mut known = Vec::new();

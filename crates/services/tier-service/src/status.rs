@@ -74,7 +74,7 @@ impl Tiering {
         measured.flatten()
     }
 
-    /// Describes the requests to the store, and those of `partitions` that are tiered.
+    /// Returns this broker's counts of requests to the store, and the state of each tiered replica in `partitions`.
     pub fn describe(&self, partitions: &[Arc<Partition>]) -> TierState {
         let counters = self.remote.bucket.counters();
         let mut state = TierState {

@@ -86,7 +86,8 @@ impl Job {
 }
 
 impl Tiering {
-    /// Writes, reads, lists and deletes a small object. Nothing else asks the store before a topic is tiered.
+    /// Writes, reads, lists and deletes a small object. This tests the store even before a topic is tiered, when there
+    /// are no uploads or probes yet.
     ///
     /// # Errors
     /// Which of these failed, and why.
@@ -184,7 +185,7 @@ impl Tiering {
     async fn name_store(&self, proposal: StoreId) -> Result<StoreId, Failure> {
         let bucket = &self.remote.bucket;
         let sample = self.remote.sample(SAMPLE_MAX).ok_or(Failure::Stale)?;
-        // The catalog has lost the record, but this broker remembers it.
+        // The catalog has lost the record of the store id, but this broker remembers the id.
         if let Some(id) = self.remote.confirmed_store() {
             self.write(&[Record::Store(id)]).await?;
             return self.remote.named_store().ok_or(Failure::Stale);

@@ -31,7 +31,7 @@ async fn transfer(tiering: &Tiering, from: &PartitionId, to: &PartitionId) -> Re
     tiering.catch_up(to, now).await?;
     let kept = tiering.remote.with(from.topic_id, from.index, |all| {
         let mut finished: Vec<_> = all.finished().cloned().collect();
-        // Of segments that overlap, the one that finished last is read.
+        // Keep the order in which the segments finished: where they overlap, readers use the one that finished last.
         finished.sort_by_key(|segment| all.finish(segment.id));
         finished
     });

@@ -24,7 +24,7 @@ use super::catalogs::RECORDS_MAX;
 use super::job::Job;
 use super::{Failure, Tiering, are_all_chronik, is_chronik};
 
-/// A running Kafka broker's upload is left alone for this long. That broker would not notice that it was abandoned.
+/// A running Kafka broker's upload is left alone for this long. Kafka would not notice that its upload was abandoned.
 const KAFKA_UPLOAD_MAX_MS: i64 = 86_400_000;
 /// The minimum time for which an upload continues while the metadata topic cannot be read.
 const SILENCE_MIN: Duration = Duration::from_secs(1);
@@ -121,7 +121,7 @@ impl Job {
         Ok(())
     }
 
-    /// Describes a segment that is about to be uploaded, and may have aborted transactions.
+    /// Describes a segment that is about to be uploaded. The caller sets `has_no_aborted`, which is false here.
     pub(super) fn new_segment(
         &self,
         offsets: std::ops::Range<Offset>,
@@ -148,7 +148,8 @@ impl Job {
         }
     }
 
-    /// Uploads a segment, if `is_wanted` holds once it is announced. It is finished when this returns.
+    /// Announces a segment in the catalog, and then uploads it if `is_wanted` holds. On success the catalog lists the
+    /// segment as finished.
     pub(super) async fn upload(
         &self,
         mut segment: RemoteSegment,
@@ -259,7 +260,7 @@ impl Drop for Attempt<'_> {
             if !may_finish {
                 let _ = tiering.delete(Reason::Obsolete, &[Arc::new(segment.clone())]).await;
             }
-            // A broker that was frozen may have written objects after the others had deleted the segment.
+            // If this broker was frozen, it may have written objects after other brokers had deleted the segment.
             tiering.env().sleep(tiering.settle()).await;
             if is_deleted()
                 && !tiering.remote.may_list(&segment)

@@ -36,8 +36,8 @@ pub struct RetentionBounds {
 }
 
 impl TopicPolicy {
-    /// Returns how much the rules allow a topic with a table to retain, plus the time for two table commits. Rules for
-    /// specific users are ignored, because a topic does not record its creator.
+    /// Returns how much the rules allow a topic with a table to retain. The bound on age is extended by the time for
+    /// two table commits. Rules for specific users are ignored, because a topic does not record its creator.
     pub fn retention_bounds(&self, name: &str, topic: &TopicConfig, table: &TableConfig) -> RetentionBounds {
         let rules = || self.rules.iter().filter(|rule| rule.only.principals.is_empty() && rule.selects(name));
         let least = |key: &str| {

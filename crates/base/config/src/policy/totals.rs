@@ -128,9 +128,9 @@ impl TopicPolicy {
         self.rules.iter().any(|rule| !rule.totals.is_empty() && rule.selects(topic))
     }
 
-    /// Returns a predicate on topic names: true if a rule selects the topic, and the `kept` topics have used up that
-    /// rule's `total.retention.bytes`. Kept topics without a size limit are not counted, because they predate the rule.
-    /// `kept` is iterated only if some rule has a `total.retention.bytes`.
+    /// Returns a predicate on topic names: true if a rule selects the topic, and the `kept` topics (deleted, but kept
+    /// for undelete) have used up that rule's `total.retention.bytes`. Kept topics without a size limit are not
+    /// counted, because they predate the rule. `kept` is iterated only if some rule has a `total.retention.bytes`.
     pub fn used_up_by(&self, kept: impl Iterator<Item = (String, Footprint)>) -> impl Fn(&str) -> bool {
         let mut sums: Vec<_> =
             self.rules.iter().filter_map(|rule| Some((rule, rule.total_bytes()?, Sum::default()))).collect();

@@ -149,7 +149,7 @@ impl TierConfig {
         Ok(Some(TierConfig { store, truststore, layout, metadata_topic }))
     }
 
-    /// Returns the settings of a broker whose only line about tiered storage is `chronik.tier.url`.
+    /// Returns the settings of a broker that sets `chronik.tier.url` and no other key of tiered storage.
     ///
     /// # Errors
     /// The URL is invalid.

@@ -1,4 +1,4 @@
-//! `chronik.tier.url`, a short form of the lines that Kafka and Aiven's plugin need.
+//! `chronik.tier.url`, a short form of the lines in `server.properties` that Kafka and Aiven's plugin need.
 //!
 //! The URL is expanded into those lines, which are then read like any others. So the lines that [`kafka_lines`] prints
 //! mean the same store and the same keys, and a file may hold both forms as long as they agree.

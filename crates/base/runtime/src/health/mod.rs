@@ -22,7 +22,7 @@ pub fn tick_interval(failure_timeout: Duration) -> Duration {
     (failure_timeout / 6).max(Duration::from_millis(1))
 }
 
-/// The network faults for which a broker gives up replicas.
+/// The network faults for which a broker reports its replicas as unavailable, so that the other replicas take over.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NetworkFaults {
     /// Most other brokers cannot reach this one.

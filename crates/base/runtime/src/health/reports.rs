@@ -7,8 +7,8 @@ use chronik_types::{NodeId, SortedMap, SortedSet};
 /// The health data that a broker sends with each heartbeat.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
-    /// The longest recent sync in the broker's log directories, except those that it has given up as faulty; zero if
-    /// they are idle.
+    /// The longest recent probe sync in the broker's log directories, not counting the faulty ones. It is zero if the
+    /// directories are idle.
     pub sync_latency: Duration,
     /// The brokers that answer neither the reporting broker's fetches nor its pings.
     pub unreachable: SortedSet<NodeId>,
@@ -20,7 +20,8 @@ pub struct Assessment {
     /// The median sync latency of the other brokers whose disks are not idle (the higher of two middle values), or
     /// `None` if there are none.
     pub peer_sync_latency: Option<Duration>,
-    /// Live brokers that a minority reports as unreachable. The receiving broker should probe them too.
+    /// Other live brokers that some broker cannot reach, but that the controller has not judged unreachable. The
+    /// receiving broker should probe them too.
     pub suspects: SortedSet<NodeId>,
     /// Most other brokers cannot reach this one.
     pub is_unreachable: bool,

@@ -42,7 +42,8 @@ impl Client {
     /// fresh and unpredictable.
     ///
     /// # Errors
-    /// The credentials are missing.
+    /// The credentials are missing, a SASL extension is invalid, or the mechanism is GSSAPI, which needs
+    /// [`Client::with_ticket`].
     pub fn new(
         mechanism: Mechanism,
         login: &JaasEntry,

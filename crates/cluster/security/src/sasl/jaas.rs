@@ -58,7 +58,7 @@ impl JaasEntry {
     /// users.
     ///
     /// # Errors
-    /// The text is malformed.
+    /// The text is malformed, repeats a section, or refers to a property that is not set.
     pub fn parse_file(
         text: &str,
         properties: &SortedMap<String, String>,
@@ -131,7 +131,8 @@ impl JaasEntry {
     }
 }
 
-/// The options `ssl.*` of OAUTHBEARER are for the connection to the identity provider.
+/// Exposes the options as settings, because the `ssl.*` options of an OAUTHBEARER entry configure the connection to the
+/// identity provider.
 impl Lookup for JaasEntry {
     fn get(&self, name: &str) -> Option<&str> {
         self.option(name)

@@ -6,7 +6,8 @@ use super::signature::PublicKey;
 use super::{Certificate, Store};
 
 impl Store {
-    /// Returns the first expiry in the chains of this key store, and among the CAs in `trust` that have issued them.
+    /// Returns the earliest expiry in the chains of this key store, and among the CAs in `trust` that have issued them.
+    /// A chain counts only up to the first certificate that a CA in `trust` has issued.
     ///
     /// Other trusted certificates do not count, since CA bundles keep expired ones. If `trust` has a CA twice because
     /// it was renewed with the same key, the later expiry counts.

@@ -7,8 +7,8 @@
 //! - Every issuer, in the store or sent by the peer, must be a CA. A version 1 certificate has no CA flag, so it counts
 //!   as a CA only if it is self-issued and in the store.
 //! - The peer's own certificate may have any version, and may say `CA:TRUE`.
-//! - The period of validity and the path length of a certificate in the store are not checked; its name constraints
-//!   are.
+//! - The period of validity and the path length of a certificate in the store are not checked. Unlike in Java, its
+//!   name constraints are.
 
 use std::fmt;
 

@@ -15,7 +15,8 @@ use super::certificate::Certificate;
 use super::signature::{PublicKey, SCHEMES, SignatureError};
 use super::trust::{Reason, Refusal, Role, Trust};
 
-/// Unwraps a [`Refusal`] from the error of a handshake, so that it is the message and callers can downcast to it.
+/// Unwraps a [`Refusal`] from the error of a handshake, so that the error displays the refusal's message and callers
+/// can downcast to the refusal.
 pub fn unwrap_refusal(error: io::Error) -> io::Error {
     if let Some(Error::InvalidCertificate(CertificateError::Other(other))) =
         error.get_ref().and_then(|inner| inner.downcast_ref())

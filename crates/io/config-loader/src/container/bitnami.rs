@@ -53,7 +53,8 @@ pub(super) fn owns(variables: &SortedMap<String, String>) -> bool {
     let is_for_others = has("KAFKA_PROCESS_ROLES")
         || (has("KAFKA_ADVERTISED_LISTENERS") || has("KAFKA_ADVERTISED_HOST_NAME"))
             && !has("ALLOW_PLAINTEXT_LISTENER");
-    // No image starts without roles or ZooKeeper, so a file that has them only with `CFG_` is certainly Bitnami's.
+    // Every image needs `process.roles` or `zookeeper.connect`. A compose file that sets them only with the prefix
+    // `KAFKA_CFG_` is therefore for Bitnami's.
     has("KAFKA_CFG_PROCESS_ROLES")
         || has("KAFKA_CFG_ZOOKEEPER_CONNECT")
             && !has("KAFKA_ZOOKEEPER_CONNECT")

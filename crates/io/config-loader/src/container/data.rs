@@ -109,7 +109,7 @@ pub(super) fn check(container: &Container, loaded: &mut Loaded) -> Result<bool> 
     Ok(is_new)
 }
 
-/// Accepts the stored cluster id if the configured one is another spelling of it.
+/// Checks the configured cluster id against the stored one. If they are two spellings of one id, uses the stored one.
 ///
 /// The last of an id's 22 characters has four unused bits. Some releases of Kafka clear them when they format, and the
 /// ids in widely copied compose files have them set.

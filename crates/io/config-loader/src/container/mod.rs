@@ -86,7 +86,8 @@ impl Container {
     /// Returns the variables to take settings from.
     ///
     /// # Errors
-    /// It is unclear what a variable meant to the former image.
+    /// A variable is unsupported, malformed or names an unreadable file, two variables conflict, or it is unclear what
+    /// one meant to the former image.
     pub(crate) fn select(
         &self,
         environment: &[(String, String)],
@@ -171,8 +172,9 @@ impl Container {
         let get =
             |key: &str| settings.get(key).map(|(value, _)| value.trim()).filter(|value| !value.is_empty());
         let derives = self.is_compat && has_builtin;
-        // Refuse a broker that uses ZooKeeper, since the built-in roles would turn it into a new cluster.
-        // `chronik-compat` allows it, because it asks ZooKeeper at startup whether that is safe.
+        // Refuse a broker that uses ZooKeeper, since the built-in roles would turn it into a new cluster. The image
+        // `chronik-compat` accepts such a broker, because there the node checks ZooKeeper for an existing cluster at
+        // startup.
         ensure!(
             derives || get("zookeeper.connect").is_none() || get("process.roles").is_some(),
             crate::WITH_ZOOKEEPER
@@ -236,8 +238,8 @@ impl Container {
         Ok(())
     }
 
-    /// Returns whether the node has no data yet. With `needs_id`, such a node gets the cluster id that the former image
-    /// would have used.
+    /// Returns whether the node has no data yet. With `needs_id`, such a node in `chronik-compat` gets
+    /// [`APACHE_CLUSTER_ID`] unless an id is configured, or the service was written for Bitnami's image with KRaft.
     ///
     /// # Errors
     /// The node would be formatted although other data is mounted, or although ZooKeeper knows an existing cluster.

@@ -1,8 +1,8 @@
 //! Makes a container's node run as the user who owns its data, so that Kafka can still write to all of it afterwards.
 //!
-//! A process that runs as root switches to that user. Under any other unsuitable user, the node exits and prints the
-//! line to add to the compose file. File ownership is never changed. The node's user can modify the data directory, so
-//! only files and links that root owns are trusted when deciding whether to stay root.
+//! A process that runs as root switches to that user. If the process runs as neither root nor a suitable user, the node
+//! exits and prints the line to add to the compose file. File ownership is never changed. The node's user can modify
+//! the data directory, so only files and links that root owns are trusted when deciding whether to stay root.
 
 use std::fmt;
 use std::fs::Metadata;
@@ -47,8 +47,9 @@ impl fmt::Display for User {
     }
 }
 
-/// Returns if this process runs as the right user for `dir`, and otherwise re-executes the program as that user.
-/// `for_new` is the user that root prefers to become if `dir` has no data yet; with `None` it stays root.
+/// Makes sure that this process runs as the right user for `dir`. If it does not, root re-executes the program as that
+/// user, and any other user gets an error. `for_new` is the user that root prefers to become if `dir` has no data yet;
+/// with `None` it stays root.
 pub(super) fn become_owner(dir: &Path, for_new: Option<User>) -> Result<()> {
     // `quorum-state` is replaced at each election, so its owner is the user who last ran the node.
     let written = [dir.join(METADATA_LOG).join("quorum-state"), dir.join(META)];

@@ -45,7 +45,8 @@ struct ZooKeeper<'a> {
 /// Checks that the node may run as its own controller, and registers it in the ZooKeeper at `address`.
 ///
 /// # Errors
-/// The former cluster's topics, users or ACLs would be lost, or the compose file has another broker.
+/// The former cluster's topics, users or ACLs would be lost, the compose file has another broker, or ZooKeeper does not
+/// answer.
 pub(super) fn check(container: &Container, loaded: &mut Loaded, address: &str, is_new: bool) -> Result<()> {
     let refusal = |why: String| {
         let why = format!(

@@ -1,7 +1,8 @@
 //! The Kerberos tickets with which this process logs in: one for each node that it connects to.
 //!
 //! A ticket is replaced before it expires (`sasl.kerberos.ticket.renew.*`). While no KDC answers, the old one stays in
-//! use. `krb5.conf` is read again for each ticket, and the keytab for each login, so both may change at any time.
+//! use. `krb5.conf` is read again for each ticket, and the keytab for each ticket-granting ticket, so both may change
+//! at any time.
 
 pub mod files;
 mod network;

@@ -1,9 +1,9 @@
 //! Connects a broker to a mirror's source cluster, using the mirror's client settings.
 //!
 //! Whoever may create a mirror writes those settings, and chooses the server that gets the credentials. The settings
-//! may therefore use only the node's secrets folder and, for MSK, the node's AWS credentials. They are read again
-//! for every connection, on a thread that may block. Tokens and tickets are kept for as long as the resolved settings
-//! stay the same.
+//! may therefore use only the node's secrets folder and, for MSK, the node's AWS credentials. The settings are read
+//! again for every connection, on a thread that may block. Tokens and tickets are kept for as long as the resolved
+//! settings stay the same.
 
 mod folder;
 mod msk;
@@ -125,8 +125,8 @@ impl Link for SourceLink {
         if self.is_logged_in {
             return self.link.poll_receive(cx);
         }
-        // The login may still be running. The source chooses SCRAM's iteration count, so it can take long, and must not
-        // delay this thread's other tasks.
+        // The login may still be running. The source chooses SCRAM's iteration count, so hashing the password can take
+        // long, and must not delay this thread's other tasks.
         let received = crate::scheduler::block_in_place(|| self.link.poll_receive(cx));
         self.is_logged_in = received.is_ready();
         received

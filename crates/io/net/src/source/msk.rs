@@ -142,8 +142,8 @@ impl Credentials for Login {
         Ok((Mechanism::OauthBearer, client.map_err(|error| error.to_string())?))
     }
 
-    /// Returns false, because MSK refuses a re-authentication whose role session has another name, as it does after
-    /// each renewal of the credentials.
+    /// Returns false, because MSK refuses a re-authentication whose role session has another name, and that name
+    /// changes with each renewal of the credentials.
     fn reauthenticates(&self) -> bool {
         false
     }

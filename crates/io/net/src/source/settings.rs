@@ -63,7 +63,7 @@ impl Settings {
 
 fn check(key: &str, value: &str) -> Result<()> {
     let is_secret = key == CLIENT_ID || find(Scope::Broker, key).is_some_and(Key::is_sensitive);
-    // Only secret keys may refer to files, because errors show the values of the other keys.
+    // Only secret settings may contain `${file:NAME}`, because errors show the values of the other keys.
     ensure!(
         is_secret || Reference::first_in(value).is_none(),
         "{key} cannot refer to a file: only secret settings can"
@@ -79,7 +79,7 @@ fn check(key: &str, value: &str) -> Result<()> {
 }
 
 /// Returns the value to use for a key, with its references resolved and its paths confined to the secrets folder.
-/// Returns `None` for an empty location.
+/// Returns `None` for an empty location, token URL or JAAS entry.
 fn confine(key: &str, value: &str, folder: Folder<'_>) -> Result<Option<String>> {
     Ok(Some(match key {
         _ if value.is_empty() && (is_location(key) || key == TOKEN_URL || key == JAAS) => return Ok(None),

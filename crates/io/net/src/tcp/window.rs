@@ -1,7 +1,8 @@
 //! Sizes the socket buffers of an accepted connection from its round-trip time, unless their sizes are configured.
 //!
-//! A far peer needs a large window. The kernel auto-tunes that buffer, because an explicit size is capped by
-//! `net.core.wmem_max`. A near peer gets a fixed size, since a larger window would only fill the link's queue.
+//! A far peer needs a large window. Its buffers are left to the kernel's auto-tuning, because an explicit size is
+//! capped by `net.core.wmem_max`. A near peer gets a fixed size, since a larger window would only fill the link's
+//! queue.
 
 use std::os::fd::AsFd;
 use std::time::Duration;

@@ -1,7 +1,8 @@
 //! AlterConfigs (33), versions 0-2: the legacy API that replaces a resource's whole configuration.
 //!
-//! v2 is flexible. Keys missing from the request revert to their defaults, except the keys of Chronik's own features
-//! (schedules, tables, validation and queues). In all other respects this API behaves like IncrementalAlterConfigs.
+//! v2 is flexible. Keys missing from the request revert to their defaults, except those that no client can read (stored
+//! state and a mirror's login). If reverting a key would do harm, the resource gets `INVALID_CONFIG` and is not
+//! changed. Unlike IncrementalAlterConfigs, this API cannot change log levels.
 
 use chronik_broker_core::controller::outcome;
 use chronik_config::Grant;

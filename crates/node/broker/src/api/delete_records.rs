@@ -1,9 +1,9 @@
 //! DeleteRecords (21), versions 0-2.
 //!
 //! v2 is flexible. Advances the log start offset to the given offset (-1 means the high watermark). An offset above the
-//! high watermark gets `OFFSET_OUT_OF_RANGE`. Compact-only topics, mirrored topics and schedules (topics for delayed
-//! delivery) get `POLICY_VIOLATION`. The response waits until the new start offset is on disk and every live replica
-//! has adopted it (else `REQUEST_TIMED_OUT`). Segments are deleted by the next retention check.
+//! high watermark gets `OFFSET_OUT_OF_RANGE`. Compact-only topics, mirrored topics, internal topics and schedules
+//! (topics for delayed delivery) get `POLICY_VIOLATION`. The response waits until the new start offset is on disk and
+//! every live replica has adopted it (else `REQUEST_TIMED_OUT`). Segments are deleted by the next retention check.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,8 +52,8 @@ async fn handle(context: RequestContext, request: Request) -> Response {
         let partitions: Vec<_> = awaited.iter().map(|one| Arc::clone(&one.partition)).collect();
         let keep = move || {
             persist_starts(&partitions);
-            // Kafka reads these checkpoints if it takes over the directory after a crash. The write may fail on a full
-            // disk.
+            // Kafka reads these checkpoints if it takes over the directory after a crash. They do not replace
+            // `persist_starts`, because writing them may fail on a full disk.
             here.checkpoints.write();
         };
         blocking::run(&*replicas.cluster.env, keep).await;

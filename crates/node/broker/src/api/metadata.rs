@@ -258,7 +258,7 @@ async fn confirmed_image(
     };
     while let Some(suspicion) = cluster.suspects.suspicion(cluster.env.elapsed(), leads) {
         // Also check again after each new image: a broker with many partitions loses its leaderships in several steps,
-        // some images before it is fenced.
+        // so the wanted partitions may have new leaders before that broker is fenced.
         let loaded = cluster.images.next();
         let mut deadline = cluster.env.sleep(suspicion.at_most);
         let over = WaitOrDeadline { wait: &suspicion.over, deadline: &mut deadline };
@@ -413,7 +413,8 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Returns the replicas on inactive brokers or in failed log directories (`KRaftMetadataCache.isReplicaOffline`).
+    /// Returns the replicas on inactive brokers or in failed log directories (`KRaftMetadataCache.isReplicaOffline`). A
+    /// leader in controlled shutdown counts as active.
     pub(super) fn offline(&self, partition: &Partition) -> impl Iterator<Item = NodeId> {
         let replicas = partition.replicas.iter().zip(partition.directories.iter());
         let offline = replicas.filter(|(node, directory)| {

@@ -6,8 +6,9 @@
 //! is rejected, unless that broker is fenced and the request came through a controller listener. Disabling a topic's
 //! tiered storage is checked here too ([`chronik_tier_service::switch_off`]).
 //!
-//! The response waits until this node has applied the change, and until the brokers that the request names have
-//! reported their cordoned log directories to the controller, which they do in their heartbeats.
+//! After a change of broker settings, the response waits for at most [`EFFECT_TIMEOUT`] until this node has applied the
+//! change, and until the brokers that the request names have reported their cordoned log directories to the controller,
+//! which they do in their heartbeats.
 
 use std::sync::Arc;
 use std::time::Duration;

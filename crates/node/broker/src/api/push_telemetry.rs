@@ -1,8 +1,8 @@
 //! PushTelemetry (72), version 0 (KIP-714).
 //!
-//! A reserved instance id gets `INVALID_REQUEST`; then come the checks of [`chronik_telemetry::Instance::push`]. More
-//! than `telemetry.max.bytes` gets `TELEMETRY_TOO_LARGE`. A payload that is malformed, or that has more than that when
-//! decompressed, gets `INVALID_RECORD`. Metrics that no subscription asks for are ignored. No ACL is needed.
+//! A reserved instance id gets `INVALID_REQUEST`; then come the checks of [`chronik_telemetry::Instance::push`]. A
+//! payload larger than `telemetry.max.bytes` gets `TELEMETRY_TOO_LARGE`. One that is malformed, or exceeds that limit
+//! only when decompressed, gets `INVALID_RECORD`. Metrics that no subscription asks for are ignored. No ACL is needed.
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! ReadShareGroupState (84), version 0: a partition's leader loads a share partition.
 //!
-//! Its leader epoch is stored before the response, so earlier leaders get `FENCED_LEADER_EPOCH` from then on. A share
-//! partition that is not initialized gets `INVALID_REQUEST`.
+//! The request's leader epoch is stored before the response is sent, so earlier leaders get `FENCED_LEADER_EPOCH` from
+//! then on. A share partition that is not initialized gets `INVALID_REQUEST`.
 
 use chronik_coordinator::share_state::{Read, StoredState};
 use chronik_wire::messages::read_share_group_state_request::PartitionData;

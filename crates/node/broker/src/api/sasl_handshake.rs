@@ -2,7 +2,7 @@
 //!
 //! After version 0 the SASL messages follow as bare frames, after version 1 in SaslAuthenticate (KIP-152). A mechanism
 //! that is not enabled gets UNSUPPORTED_SASL_MECHANISM and the connection is closed. A handshake on a non-SASL
-//! listener, or a second one without re-authentication, gets ILLEGAL_SASL_STATE.
+//! listener, or a second one that is not a permitted re-authentication, gets ILLEGAL_SASL_STATE.
 
 use chronik_types::ErrorCode;
 

@@ -5,7 +5,8 @@
 //! `UNSUPPORTED_VERSION`.
 //!
 //! The broker creates the topology's missing internal topics if the client may create them. If that fails, the
-//! heartbeat still succeeds. The reason is added to the status `MISSING_INTERNAL_TOPICS`, and the next one retries.
+//! heartbeat still succeeds. The reason is added to the status `MISSING_INTERNAL_TOPICS`, and the next heartbeat
+//! retries the creation.
 
 use std::time::Duration;
 
@@ -63,7 +64,7 @@ fn check_topics(context: &RequestContext, topology: &Topology) -> Result<(), Gro
     Ok(topics.iter().try_for_each(|topic| context.authorize_topic(Operation::Describe, topic))?)
 }
 
-/// Asks the controller to create as many of the topics as it takes in one request.
+/// Asks the controller to create as many of the topics as fit within the partition limit of one request.
 ///
 /// Errors: the text to append to the detail of the `MISSING_INTERNAL_TOPICS` status.
 async fn create(context: &RequestContext, mut topics: Vec<CreatableTopic>) -> Result<(), String> {

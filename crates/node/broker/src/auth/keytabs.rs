@@ -16,8 +16,8 @@ use parking_lot::Mutex;
 
 /// The minimum time between two reads, so that clients cannot force frequent ones.
 const READ_PAUSE_MIN: Duration = Duration::from_secs(1);
-/// How long after [`READ_PAUSE_MIN`] the files are read again in any case. This bounds how long a removed key is
-/// accepted.
+/// The longest wait for the next read of the files, once [`READ_PAUSE_MIN`] has passed. This bounds how long a removed
+/// key is accepted.
 const REFRESH_AFTER: Duration = Duration::from_secs(9);
 /// How long a login waits for the files.
 const WAIT_MAX: Duration = Duration::from_secs(5);

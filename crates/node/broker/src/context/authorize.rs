@@ -97,9 +97,11 @@ impl RequestContext {
         !verdict.is_allowed && matches!(verdict.because, Reason::Entry(_))
     }
 
-    /// Authorizes an operation on a resource, and logs and audits a denial.
+    /// Authorizes an operation on a resource. Logs and audits a denial, and audits a permitted read of a topic in
+    /// `chronik.audit.reads`.
     ///
-    /// Errors: the resource type's code, such as `TOPIC_AUTHORIZATION_FAILED`.
+    /// Errors: the resource type's code, such as `TOPIC_AUTHORIZATION_FAILED`, or `NOT_CONTROLLER` from a controller
+    /// that has not read the ACLs yet.
     pub(crate) fn authorize(
         &self,
         operation: Operation,
@@ -200,7 +202,8 @@ impl RequestContext {
     /// this function. Restrictions that apply to every client, such as schema validation, are checked later by the
     /// partition's leader.
     ///
-    /// An internal topic needs ClusterAction. Kafka only checks the client id, which any client can choose.
+    /// A topic that is marked as internal needs the client id `__admin_client` and ClusterAction. Kafka only checks the
+    /// client id, which any client can choose. No client may write to `__meta`.
     ///
     /// Errors: those of [`RequestContext::topic`]; `INVALID_TOPIC_EXCEPTION` for an internal topic.
     pub(crate) fn topic_to_write<'a>(
@@ -216,7 +219,8 @@ impl RequestContext {
         Ok(topic)
     }
 
-    /// Authorizes the creation of a topic, which needs Create on the cluster or on the topic.
+    /// Authorizes the creation of a topic, which needs Create on the cluster or on the topic. For an internal topic
+    /// whose contents the brokers trust ([`acl::is_guarded`]), Create on the cluster is enough only with ClusterAction.
     ///
     /// Errors: `TOPIC_AUTHORIZATION_FAILED`.
     pub(crate) fn authorize_creation(&self, name: &str) -> Result<(), ErrorCode> {

@@ -107,7 +107,7 @@ impl RequestContext {
         &self.shared.replicas
     }
 
-    /// Returns this broker's group and transaction coordinators.
+    /// Returns this broker's group, transaction and share coordinators.
     pub(crate) fn coordinators(&self) -> &Arc<Coordinators> {
         &self.shared.coordinators
     }

@@ -33,7 +33,8 @@ pub(crate) struct Shared {
     pub(crate) logins: Logins,
     pub(crate) in_flight: InFlight,
     pub(crate) unsent: Unsent,
-    /// Rate-limits the logging of authorization failures.
+    /// Rate-limits the logging of refusals: by the ACLs, by the policy for automatic topic creation, or because of an
+    /// audit backlog.
     pub(crate) refusals: LineLimit,
     pub(crate) audited_reads: AuditedReads,
     pub(crate) quota_usage: QuotaUsage,

@@ -9,7 +9,7 @@ pub(crate) struct Throttle {
     ms: AtomicU64,
     /// The time that the request's CPU-bound jobs have taken on other threads.
     computed_us: AtomicU64,
-    /// Whether the request comes from another node and is exempt from quotas.
+    /// Whether the request is a follower's fetch, which is exempt from the request-time quota.
     is_exempt: AtomicBool,
 }
 
@@ -42,7 +42,7 @@ impl Throttle {
         self.computed_us.fetch_add(time.as_micros() as u64, Ordering::Relaxed);
     }
 
-    /// Exempts the request from all quotas.
+    /// Exempts the request from the request-time quota.
     pub(crate) fn exempt(&self) {
         self.is_exempt.store(true, Ordering::Relaxed);
     }

@@ -13,8 +13,8 @@ use chronik_records::batch::Header;
 use chronik_types::{ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, SortedMap};
 use chronik_wire::TopicKey;
 
-/// The most batches that a connection remembers. At this limit all are forgotten, which is the only way in which
-/// batches that were retried on another broker are removed.
+/// The most batches that a connection remembers. At this limit it forgets them all. Nothing else removes the entry of a
+/// batch that the producer has retried on another broker.
 const BATCHES_MAX: usize = 16_384;
 
 /// The place of an idempotent batch in its producer's sequence.

@@ -151,7 +151,7 @@ impl Node {
         Ok(())
     }
 
-    /// Leaves the cluster: hands over partition leadership, resigns as controller, and closes the logs. Call this
+    /// Leaves the cluster: hands over partition leadership, resigns as controller, and stops the services. Call this
     /// before [`Node::stop`], while the listeners are still served.
     pub async fn leave(&self) {
         self.core.leave().await;

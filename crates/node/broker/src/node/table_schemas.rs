@@ -80,7 +80,8 @@ impl SchemaSource for TableSchemas {
         is_current: bool,
     ) -> BoxFuture<'static, Result<SchemaLookup, String>> {
         Box::pin(async move {
-            // Records without a schema must not wait for a registry that is still loading.
+            // Without `is_current`, take the snapshot that exists now, if any: records without a schema must not wait
+            // for a registry that is still loading.
             let snapshot = if is_current {
                 Some(self.0.catch_up().await.map_err(|error| error.message)?)
             } else {

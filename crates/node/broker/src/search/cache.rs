@@ -185,7 +185,7 @@ impl Cache {
     }
 
     /// Reads a partition's filters, and tests each against the hashes that `query` returns. Without a usable file, the
-    /// result has no blocks. Returns `None` if the state of the log is unknown. Blocks.
+    /// result has no blocks. Returns `None` if the state of the log is unknown. May block the thread.
     pub(super) fn load(
         &self,
         partition: &Partition,
@@ -221,7 +221,7 @@ impl Cache {
         Some(filters)
     }
 
-    /// Notes that a file describes its log at this version. Blocks.
+    /// Notes that a file describes its log at this version. May block the thread.
     pub(super) fn confirm(&self, filters: &mut Filters, version: LogVersion) {
         filters.checked = Some(version);
         if let Some(mut files) = self.try_lock() {
@@ -234,7 +234,7 @@ impl Cache {
         Known { place, header, size_bytes, used: self.now(), rewrite_from: Duration::ZERO, checked }
     }
 
-    /// Removes a file that no longer matches its log, and resets `filters` for a new, empty file. Blocks.
+    /// Removes a file that no longer matches its log, and resets `filters` for a new, empty file. May block the thread.
     pub(super) fn discard(&self, filters: &mut Filters) {
         if let Some(mut files) = self.try_lock() {
             self.remove(&mut files, filters.place);
@@ -250,7 +250,8 @@ impl Cache {
         files.remove(&path);
     }
 
-    /// Appends an encoded block that was read at `version`, unless another search has changed the file. Blocks.
+    /// Appends an encoded block that was read at `version`, unless another search has changed the file. May block the
+    /// thread.
     pub(super) fn append(&self, filters: &mut Filters, block: &[u8], version: LogVersion) {
         let Some(files) = &mut self.try_lock() else { return };
         let path = self.path(filters.place);
@@ -301,7 +302,7 @@ impl Cache {
         }
     }
 
-    /// Registers the filter files from an earlier run, and removes the unusable ones. Blocks.
+    /// Registers the filter files from an earlier run, and removes the unusable ones. May block the thread.
     fn find_files(&self) {
         for (at, dir) in self.replicas.broker_dirs().enumerate().filter(|(_, dir)| !dir.data.is_unusable()) {
             let disk = self.disk(at);
@@ -324,7 +325,7 @@ impl Cache {
     }
 
     /// Removes the files that are outdated or beyond the bounds, and the blocks that retention has passed. Returns
-    /// whether any file is left. Blocks.
+    /// whether any file is left. May block the thread.
     fn sweep(&self) -> bool {
         let mut all: Vec<Known> = self.files.lock().values().copied().collect();
         all.retain(|known| !self.replicas.dirs[known.place.dir].data.is_unusable());
@@ -360,7 +361,7 @@ impl Cache {
     }
 
     /// Rewrites a file without the blocks that begin before `log_start`. Returns `None` if that fails, or if no block
-    /// is left. Blocks.
+    /// is left. May block the thread.
     fn trim(&self, known: &mut Known, log_start: Offset) -> Option<()> {
         let disk = self.disk(known.place.dir);
         let path = self.path(known.place);

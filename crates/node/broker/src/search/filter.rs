@@ -46,7 +46,7 @@ pub(super) struct Block {
     pub(super) epoch: LeaderEpoch,
     /// If some offsets had no record: the partition's leader epoch when they were read.
     pub(super) holes_in: Option<LeaderEpoch>,
-    /// An offset in the last batch, and a checksum of that batch.
+    /// An offset from which a read begins with the block's last batch, and a checksum of that batch.
     pub(super) last_batch: (Offset, u32),
 }
 

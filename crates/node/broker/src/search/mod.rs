@@ -38,8 +38,9 @@ use scan::{Scanned, scan};
 
 /// The size of a block, unless the topic's segments are small.
 const BLOCK_BYTES: usize = 1 << 20;
-/// A block whose bounds the client can choose gets a filter only if its unfiltered records make up at least 1/16 of a
-/// full block. Otherwise a client could fill a file with tiny blocks.
+/// A block whose bounds the client can choose gets a filter only if the records that have no filter yet make up at
+/// least 1/16 of a full block, or the scan has reached its limits. Otherwise a client could fill a file with tiny
+/// blocks.
 const SHARE_DIVISOR: usize = 16;
 /// A search holds two blocks, and a piece of a file of filters.
 const BUFFER_BYTES: usize = 2 * BLOCK_BYTES + PIECE_BYTES;
@@ -181,7 +182,8 @@ impl Searched {
         })
     }
 
-    /// Fails unless the log still has all that was read from it.
+    /// Fails if the leader epoch or the log's generation has changed, since records that were read may then have been
+    /// replaced.
     fn check_version(&self) -> Result<(), ErrorCode> {
         self.partition.check_leads(self.version.0)?;
         let is_same = self.partition.with_log(|log, _| log.generation()) == Some(self.version.1);

@@ -9,7 +9,8 @@ use hyper::header;
 use crate::call::Call;
 use crate::reply::Reply;
 
-/// Looks up a topic, authorizes an operation on it, and checks the client's quota for that.
+/// Looks up a topic, authorizes an operation on it, and refuses a read or a write while the client is over its byte
+/// quota.
 pub(super) fn topic(call: &Call<'_>, name: &str, operation: Operation) -> Result<Topic, Reply> {
     let topic = call.client.topic(name, operation).map_err(|code| match code {
         ErrorCode::TopicAuthorizationFailed => Reply::error(

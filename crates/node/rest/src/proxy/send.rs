@@ -1,8 +1,8 @@
 //! Sends the records of one request to their partitions.
 //!
-//! Keyed records are partitioned as in Kafka's Java client. All keyless records of a request go to one random
-//! partition. Each partition gets its records in order, with acks=all. After a failure, the partition's remaining
-//! records are not sent, unless the failed batch was merely too large.
+//! Unless the request names their partition, keyed records are partitioned as in Kafka's Java client, and all keyless
+//! records go to one random partition. Each partition gets its records in order, with acks=all. After a failure, the
+//! partition's remaining records are not sent, unless the failed batch was merely too large.
 
 use bytes::Bytes;
 use chronik_admin::records::Partitioner;
@@ -113,7 +113,7 @@ impl Batches {
         )
     }
 
-    /// Estimates the memory of the batches, and then of the response for their records.
+    /// Estimates the memory that the batches and the response for their records take together.
     pub(super) fn memory(&self) -> usize {
         self.0
             .values()

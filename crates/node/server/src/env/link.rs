@@ -58,7 +58,7 @@ impl Connector {
     /// Connects to a node, with TLS and SASL if its listener requires them.
     ///
     /// # Errors
-    /// The host cannot be resolved, rejects the connection, or fails certificate verification.
+    /// The host cannot be resolved, rejects the connection, fails certificate verification, or refuses the SASL login.
     pub(crate) async fn connect(
         &self,
         host: &str,

@@ -1,12 +1,12 @@
 //! The environment of a real node: tokio's timers and tasks, the system's clock and randomness, and threads for
 //! blocking work.
 //!
-//! Quick work runs on the calling thread once that thread's tasks are done ([`scheduler`]), because syncing a small
-//! append costs less than two thread wake-ups. Control, background and maintenance work each have their own thread pool
-//! (a [`Lane`]): a sync that a client waits for never queues behind log cleaning, and the quorum never queues behind
-//! either. CPU-heavy work has a pool with half as many threads as there are cores, and a few spare ones so that no
-//! client waits for another's long job. Bulk work has a pool of low-priority threads, which is created for its first
-//! job.
+//! On a node with one log directory, quick work runs on the calling thread once that thread's tasks are done
+//! ([`scheduler`]), because syncing a small append costs less than two thread wake-ups. Control, background and
+//! maintenance work each have their own thread pool (a [`Lane`]): a sync that a client waits for never queues behind
+//! log cleaning, and the quorum never queues behind either. CPU-heavy work has a pool with half as many threads as
+//! there are cores, and a few spare ones so that no client waits for another's long job. Bulk work has a pool of
+//! low-priority threads, which is created for its first job.
 
 pub(crate) mod lane;
 mod link;

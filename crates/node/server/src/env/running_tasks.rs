@@ -3,8 +3,9 @@
 //!
 //! A stack overflow or the kernel's OOM killer leaves no time to log anything, but what was written before stays in the
 //! page cache, so the file is never synced. It has a line of fixed length for each kind of task and topic, which is
-//! rewritten in place. A CPU-heavy job marks its line from its own thread before it begins; all other updates are
-//! written in the background. Errors are ignored, because the file is only a diagnostic aid.
+//! rewritten in place. A CPU-heavy job updates its line from its own thread, before it begins and when it ends; the
+//! starts and ends of tasks are written in the background. Errors are ignored, because the file is only a diagnostic
+//! aid.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;

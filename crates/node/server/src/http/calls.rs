@@ -1,8 +1,8 @@
 //! The HTTP port on which `chronik dev` accepts requests to inject faults: one path, to which programs post JSON.
 //!
-//! Web pages must not be able to use it. So requests with an `Origin` header, which a browser sends with every POST,
-//! are refused. So are requests with a foreign `Host`, which a page cannot change even if its name resolves to this
-//! machine.
+//! Web pages must not be able to use the port. It therefore refuses requests with an `Origin` header, which a browser
+//! sends with every POST. It also refuses a foreign `Host`: a page whose name resolves to this machine (DNS rebinding)
+//! cannot change that header.
 
 use std::convert::Infallible;
 use std::net::Ipv4Addr;

@@ -165,7 +165,8 @@ async fn run_exclusively<T>(work: impl FnOnce() -> T) -> T {
     scheduler::block_in_place(work)
 }
 
-/// Returns a line for each replica that the node cannot serve, or only their number if the request may not see names.
+/// Returns a line for each of the first [`NAMED_MAX`] replicas that the node cannot serve, and their total if there are
+/// more. A request that may not see names gets only the total.
 async fn unserved(node: &Node, request: &Parts, from: IpAddr) -> String {
     let unserved = if node.may_have_many_unserved() {
         run_exclusively(|| node.unserved_replicas()).await

@@ -60,7 +60,8 @@ impl InProcessListener {
         let node = Arc::clone(&self.node);
         let spares = Arc::clone(&self.spares);
         self.node.tasks().spawn_connection(self.silent_connections.start(|eviction_entry| {
-            // These bytes do not use the node's link.
+            // Use a separate `Network`: this traffic does not cross the node's network link, so it must not count
+            // against the link's rate limit.
             let network = Arc::default();
             let limits = ConnectionLimits { idle_max: Some(IDLE_MAX), spares, network, eviction_entry };
             async move { drop(serve(theirs, node, peer, limits).await) }

@@ -19,7 +19,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Sleep;
 
 const READ_BYTES: usize = 8 << 10;
-/// The most bytes of responses that wait for the socket.
+/// The most bytes that one write accepts. With this many bytes buffered, a write first waits for a flush.
 const WRITE_BYTES: usize = 64 << 10;
 /// A client that reads nothing of a pending response for this long is disconnected.
 const STALLED_MAX: Duration = Duration::from_secs(30);

@@ -232,7 +232,7 @@ impl BatchBuilder {
         Validated::new(header, Bytes::from(bytes).slice(HEADER_LEN..))
     }
 
-    /// Returns the header, and a buffer with the body that starts with `HEADER_LEN` reserved bytes.
+    /// Returns the header, and a buffer that has `HEADER_LEN` reserved bytes followed by the body.
     fn finish(mut self) -> ([u8; HEADER_LEN], Vec<u8>) {
         if !self.keeps_last_offset {
             self.fields.last_offset_delta =

@@ -49,7 +49,7 @@ impl<'a> Entry<'a> {
         }
     }
 
-    /// The offset that the entry's bytes begin with: the first of a batch, but the last of a compressed message.
+    /// The offset field at the start of the entry. It is a batch's base offset, but a compressed message's last offset.
     pub fn stored_offset(self) -> Offset {
         match self {
             Entry::Batch(batch) => batch.header().base_offset(),

@@ -85,7 +85,7 @@ pub enum BatchError {
         /// What is wrong.
         reason: &'static str,
     },
-    /// Well-formed records that break a rule of the topic, each listed.
+    /// Well-formed records that break a rule of the topic.
     #[error("{message}")]
     Records {
         /// `InvalidTimestamp` if any record's timestamp is to blame, else `InvalidRecord`.

@@ -23,7 +23,8 @@ pub const LENGTH_PREFIX_LEN: usize = 12;
 /// The magic value of a record batch (message format v2).
 pub const MAGIC: i8 = 2;
 
-/// The minimum message length in any format. A smaller length is not a message at all, but for example zeros.
+/// The minimum message length in any format. Bytes with a smaller length field, such as a run of zeros, are not a
+/// message at all.
 pub(super) const OLD_MESSAGE_LEN_MIN: i32 = 14;
 
 const LENGTH_AT: usize = 8;
@@ -374,7 +375,7 @@ impl<'a> HeaderMut<'a> {
         Ok(HeaderMut { bytes })
     }
 
-    /// Wraps bytes that [`Header::parse`] has already accepted.
+    /// Wraps bytes without checking them. The caller has parsed them already, or is about to repair them.
     pub(super) fn trusted(bytes: &'a mut [u8; HEADER_LEN]) -> HeaderMut<'a> {
         HeaderMut { bytes }
     }
@@ -397,8 +398,8 @@ impl<'a> HeaderMut<'a> {
     /// Sets the leader epoch to the one that `epochs` has at the batch's last offset. `epochs` lists where each epoch
     /// starts, in ascending order.
     ///
-    /// No checksum covers the epoch, so one that was read from a remote store may be damaged. A batch from before the
-    /// first entry is left as it is.
+    /// No checksum covers the epoch, so it may be damaged in a batch that was read from a remote store. The batch is
+    /// left as it is if `epochs` has no valid epoch at that offset.
     pub fn set_leader_epoch_from(&mut self, epochs: &[(LeaderEpoch, Offset)]) {
         let last = self.view().last_offset();
         if let Some(&(epoch, _)) = epochs.iter().rfind(|(_, start)| *start <= last)

@@ -129,7 +129,8 @@ impl<'a> Message<'a> {
     }
 
     /// Returns a batch of format 2 with the message's records from offset `from` on, not compressed. Offsets, times and
-    /// the timestamp type stay; format 0 gives the create time -1. `from` is at most the message's offset.
+    /// the timestamp type stay; records of format 0 get the create time -1. A `from` beyond the message's offset is
+    /// lowered to that offset.
     ///
     /// # Errors
     /// Those of [`decompress`](super::decompress); `Record` if the content of a wrapper is malformed.

@@ -37,7 +37,7 @@ impl Record {
         Encoded { key: encode_key(kind, &StateKey { group, topic, partition }), value }
     }
 
-    /// Reads a record; `None` for an unknown kind.
+    /// Reads a record; `None` for an unknown kind, and for a tombstone under an update's key.
     ///
     /// # Errors
     /// The key or value is malformed, or the value's version is unknown.

@@ -4,9 +4,9 @@
 //! anything is reserved: against the bytes that remain, and against a memory budget for the whole body, so that a frame
 //! of empty elements does not decode to many times its size.
 //!
-//! Except in stored records, strings are limited to [`STRING_BYTES_MAX`] in both encodings, as in Kafka: records and
-//! older versions have two-byte lengths. Requests have further limits, which bound the work and the response that one
-//! of them can cause.
+//! As in Kafka, a message's strings are limited to [`STRING_BYTES_MAX`] in both encodings, because they may later be
+//! written with a two-byte length, in a record or in an older version. Strings that are read from a stored record have
+//! no limit. Requests have further limits, which bound the work and the response that one request can cause.
 //!
 //! Generated code reads field by field ([`Reader::get`]) and checks for an error once, at the end of each struct. After
 //! an error, nothing more is read.
@@ -23,7 +23,8 @@ use super::{DecodeError, Name, Nullable, Tags, Value};
 const BUDGET_FLOOR: usize = 1 << 20;
 /// The memory budget per byte of a body. A request with names of typical length uses a fifth of it.
 const BUDGET_FACTOR: usize = 16;
-/// How much larger the budget of a stored record is: enough for the smallest possible elements of every record.
+/// A stored record gets this many times the budget of a body of the same length. That is enough for every kind of
+/// record, even if all its array elements have their shortest encoding.
 const RECORD_BUDGET_FACTOR: usize = 4;
 
 /// Memory that a string takes besides its text: the reference counts, and padding.

@@ -1,4 +1,5 @@
-//! The ordered set. Its methods do what those of [`std::collections::BTreeSet`] do.
+//! The ordered set. Its methods do what those of [`std::collections::BTreeSet`] do, with the same exceptions as those
+//! of [`SortedMap`].
 
 use std::borrow::Borrow;
 use std::fmt::{self, Debug};

@@ -1,4 +1,4 @@
-//! Starts the fetchers' requests, and moves partitions between the fetchers of a group as its [`Width`] decides.
+//! Starts the fetchers' requests, and moves partitions between the fetchers of a [`Group`] as its [`Width`] decides.
 //!
 //! A partition moves only while its fetcher has no request in flight, so no fetched data is discarded. It is prepared
 //! (compared with the source) again when it moves, since another connection may reach a different log.
@@ -10,7 +10,7 @@ use super::width::{Change, Sample, Width, spread};
 use super::{Copies, Event, Running, Step};
 use crate::mirror::{Mirror, View};
 
-/// No further connection is added to a group while a mirror has this many on a broker.
+/// No further connection is added to a group while the mirror has this many on this broker, in all groups together.
 const MIRROR_CONNECTIONS_MAX: usize = 64;
 
 impl Copies {

@@ -1,7 +1,7 @@
 //! Tracks the time lag of a mirrored partition. The copy is *complete as of* time T if every record that the source had
 //! committed at T is now committed locally.
 //!
-//! Times are those at which fetches were sent, so the lag is never reported as less than it is.
+//! Times are those at which fetches were sent, so a slow response cannot make the lag look smaller than it is.
 
 use chronik_types::{Millis, Offset};
 

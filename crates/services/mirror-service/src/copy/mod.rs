@@ -182,7 +182,8 @@ impl Copy {
         self.assigned.partition.offsets().map_or(Offset::NONE, |offsets| offsets.high_watermark)
     }
 
-    /// When the source last said that nothing has changed.
+    /// Returns the send time of the last fetch that the source has answered on this copy's connection. An incremental
+    /// response omits unchanged partitions, so the source's high watermark was still the last known one then.
     fn unchanged(&self, fetchers: &SortedMap<FetcherId, Fetcher>) -> Option<Millis> {
         let Step::Fetching { fetcher, is_answered: true, .. } = &self.step else { return None };
         fetchers.get(fetcher)?.answered
@@ -238,7 +239,8 @@ impl Copy {
         if config.follows_log_start(&self.assigned.of) { self.source_start } else { Offset::ZERO }
     }
 
-    /// Keeps retention from deleting what the source has. Returns whether the log's start has to rise.
+    /// Keeps retention from deleting what the source has, unless the operator has given the mirror a finite retention.
+    /// Returns whether the log's start has to rise.
     fn bound_retention(&self, config: &MirrorConfig) -> bool {
         let partition = &self.assigned.partition;
         let bound = if config.limits_retention() { Offset(i64::MAX) } else { self.source_start };
@@ -511,7 +513,7 @@ impl Copies {
             let followed = copy.followed_start(config);
             let has_table = partition.settings().topic.has_table;
             let bounds = |log: &mut chronik_log::Log, committed: Offset| {
-                // The source's retention must not outrun the topic's table here.
+                // Do not follow the source's log start past records that the topic's Iceberg table still needs.
                 let needed = if has_table { log.needed_from() } else { followed };
                 (
                     needed.min(followed).max(copy.start).min(committed),

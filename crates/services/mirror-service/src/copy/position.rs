@@ -142,7 +142,8 @@ impl Position {
             );
             return Err(CopyError::failure(Remedy::CopyAnew, reason));
         }
-        // A source that knows no such epoch answers as if the offset were out of range.
+        // Stop sending `last_fetched_epoch`: a source that does not know that epoch answers as if the offset were out
+        // of range.
         self.sends_epoch = false;
         self.next = self.next.max(start);
         self.anchor.take_if(|_| start >= end);
@@ -301,8 +302,9 @@ impl Position {
 /// Whether the local batch `own` was written to another log than the source's, judging by its leader epoch. `theirs` is
 /// the source's batch at or after the same offset.
 ///
-/// A local epoch above the source's is not enough, since a copy gives its previous epoch to a batch with a lower one or
-/// none. But an epoch of at least `EPOCH_GAP` was raised by a mirror, so this cluster or another copy wrote the batch.
+/// A local epoch above the source's is not enough, since epochs must not fall within a log: a copied batch with a lower
+/// epoch than the batch before it, or with none, is stored with that earlier batch's epoch. But an epoch of at least
+/// `EPOCH_GAP` was raised by a mirror, so this cluster or another copy wrote the batch.
 fn is_written_elsewhere(own: Header<'_>, theirs: Header<'_>) -> bool {
     let own = own.leader_epoch().0;
     own >= EPOCH_GAP && (0..own).contains(&theirs.leader_epoch().0)

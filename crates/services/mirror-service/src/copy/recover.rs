@@ -65,7 +65,8 @@ pub(super) async fn truncate(
     if !truncations.is_empty() {
         let replicas = Arc::clone(&mirror.coordinators.replicas);
         let work = move || truncate_together(&replicas.checkpoints, &truncations, replicas.cluster.env.now());
-        // A failure has been reported to the log directory, and the next comparison finds the difference again.
+        // Ignore the results: a failed truncation is reported to its log directory, and the next comparison finds the
+        // difference again.
         blocking::run(mirror.env(), work).await;
     }
 }

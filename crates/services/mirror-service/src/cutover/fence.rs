@@ -55,7 +55,8 @@ pub(super) async fn lift(mirror: &Mirror, topics: &[Name]) -> Result<(), Error> 
     apply(mirror, topics, original).await
 }
 
-/// Alters the source's settings, and waits until every leader there reports the limit.
+/// Alters the source's settings, and waits until every leader there reports the new `max.message.bytes`. It does not
+/// wait for a topic whose override is removed.
 async fn apply(mirror: &Mirror, topics: &[Name], settings: impl Fn(&Name) -> Settings) -> Result<(), Error> {
     let source = &mirror.source;
     configure(source, topics, &settings, false).await?;

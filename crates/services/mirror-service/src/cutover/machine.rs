@@ -54,7 +54,7 @@ pub(super) enum Failure {
 pub(super) enum Request {
     /// Ask the source whether it would accept the fence.
     ValidateFence,
-    /// Create the coordinators' topics, so that this is not done while producers are held.
+    /// Create `__transaction_state` if the cut-over needs it, so that this is not done while producers are held.
     PrepareCoordinators,
     /// Copy the source's settings once more, so that a recently raised retention still applies after the cut-over.
     FollowSettings,

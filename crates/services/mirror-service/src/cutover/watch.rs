@@ -30,7 +30,7 @@ pub(super) async fn run(mirror: &Mirror, final_ends: &Mutex<Offsets>) {
             mirror.report("writes", None);
         }
         let topics = mirror.until(|view| Some(watched(view)).filter(|topics| !topics.is_empty())).await;
-        // The source may have been shut down, or have lost some of the partitions.
+        // Ignore errors: the source may have been shut down, or have lost some of the partitions.
         if let Ok(ends) = offsets::list_each(&mirror.source, &topics, Lookup::at(LATEST)).await
             && let Ok(false) = stop_failed_back(mirror, &topics).await
         {

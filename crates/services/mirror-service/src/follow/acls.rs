@@ -5,11 +5,13 @@
 //! them, becomes one for each mirrored topic. The mirror removes only ACLs that it has created, and none of a topic
 //! that has become writable.
 //!
-//! Nor does a copied ACL grant more than its original. It grants no writes to the registry's topic, which need an ACL
-//! with exactly that name, and no access to a group or transactional id that belongs to this cluster.
+//! Nor does a copied ACL grant more than its original. Only an ACL that names the registry's topic exactly allows
+//! writes to that topic, so the copy of a wider ACL grants only reads there. No copy grants new access to a group or
+//! transactional id that belongs to this cluster.
 //!
 //! User group memberships are not copied, since the members would gain the group's rights on this cluster's own topics.
-//! While a group with a copied DENY lacks one of its members here, no new ALLOW is copied and no DENY is removed.
+//! While a user group with a copied DENY lacks a member here that it has at the source, no new ALLOW is copied and no
+//! DENY is removed.
 
 use std::time::Duration;
 
@@ -197,7 +199,7 @@ fn select(
 ) -> Result<SortedSet<Acl>, Error> {
     let is_by_name = |acl: &&Acl| matches!(acl.resource, ResourceType::Group | ResourceType::TransactionalId);
     known.extend(source.iter().filter(is_by_name).map(|acl| (acl.resource, acl.pattern, acl.name.clone())));
-    // An ACL for a prefix is copied only if the mirror follows every group with that prefix.
+    // An ACL for a prefix of groups keeps its prefix only if the mirror follows every group with that prefix.
     let covers = |prefix: &str| {
         let mut open = config.groups.iter().filter(|pattern| pattern.ends_with('*'));
         open.any(|pattern| chronik_config::matches_pattern(pattern, prefix))

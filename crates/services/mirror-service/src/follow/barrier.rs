@@ -3,7 +3,9 @@
 //!
 //! The barrier waits for all topics, since a consume-transform-produce application may have written to any of them when
 //! it committed an offset. A partition that is paused, failed, gone from the source or without a leader is not waited
-//! for, and its own offsets stay as they are.
+//! for, and its own offsets stay as they are. The final copy of offsets, when a group arrives or at a cut-over, is
+//! stricter about the partitions that it needs: an arrival waits for one without a leader (at the source, for at most
+//! [`ARRIVAL_TIMEOUT`]), and a cut-over fails.
 
 use std::time::Duration;
 
@@ -28,15 +30,16 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 const MARKERS_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often, while the mirror is catching up, the barrier checks that the source still has the awaited records.
 const SOURCE_RECHECK: Duration = Duration::from_secs(2);
-/// How long an arriving group waits for topics in which it has no offsets. Any longer wait is reported as a problem.
+/// How long an arriving group waits for the source's ends, and for topics in which its offsets have not changed. Any
+/// longer wait is reported as a problem.
 const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Why offsets are copied.
 pub(super) enum Trigger {
     Periodic,
-    /// A client that is not a member of the group sends OffsetFetch.
+    /// A client sends OffsetFetch for a group that has no members here.
     Fetch,
-    /// The group's first member joins here, so this is the last copy.
+    /// The group's first member joins here, or a member fetches its offsets, so this is the last copy.
     Arrival,
     /// These topics are about to take writes, and all their batches have been copied.
     Cutover(SortedSet<Name>),
@@ -53,8 +56,8 @@ enum CatchUp {
     Stalled,
 }
 
-/// Compares a read-only partition with the source's high watermark `end`. With `is_essential`, a paused partition
-/// counts as behind, so that the caller waits for it.
+/// Compares a read-only partition with the source's high watermark `end`. With `is_essential`, a paused or recovering
+/// partition counts as behind, so that the caller waits for it.
 fn compare(state: MirrorState, status: Option<&PartitionStatus>, end: Offset, is_essential: bool) -> CatchUp {
     match status {
         _ if !state.copies() && is_essential && state.is_read_only() => CatchUp::Behind,
@@ -159,7 +162,8 @@ pub(super) async fn wait(
     Ok(passed)
 }
 
-/// Returns the topics of `moved` that were recreated at the source, so that its offsets refer to different records.
+/// Returns the topics of `moved` that were recreated at the source. The source's offsets in them refer to other
+/// records.
 async fn replaced_at_source(mirror: &Mirror, moved: &[TopicPartition]) -> Result<SortedSet<Name>, Error> {
     let names: SortedSet<Name> = moved.iter().map(|one| one.topic.clone()).collect();
     if names.is_empty() {

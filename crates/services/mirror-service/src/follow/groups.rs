@@ -59,8 +59,8 @@ impl Snapshot {
 struct Limit {
     end: Offset,
     leader_epoch: LeaderEpoch,
-    /// Whether a copied offset is deleted when the source no longer has it. False after a cut-over, since the source
-    /// may be wiped, and after a failback, since the source may never have had the group.
+    /// Whether a copied offset is deleted when the source no longer has it. False for a share group; after a cut-over,
+    /// since the source may be wiped; and after a failback, since the source may never have had the group.
     deletes: bool,
 }
 
@@ -189,7 +189,7 @@ pub(super) async fn copy_all(mirror: &Mirror, trigger: &Trigger) -> Result<(), E
     Error::first_of(problems)
 }
 
-/// Whether every group has a coordinator, and those here have loaded their groups.
+/// Whether no partition of `__consumer_offsets` awaits a recovery, and this broker's shards have loaded their groups.
 pub(super) fn are_loaded(mirror: &Mirror, view: &View) -> bool {
     let mut partitions =
         view.image.state.topic_named(GROUPS.name).into_iter().flat_map(|it| it.partitions.values());
@@ -198,8 +198,8 @@ pub(super) fn are_loaded(mirror: &Mirror, view: &View) -> bool {
         && shards.iter().all(|shard| shard.inspect(|_| ()).is_some())
 }
 
-/// Returns the groups to fetch even if the source does not list them: groups that have copied offsets, and groups that
-/// the mirror's settings specify without a wildcard.
+/// Returns the groups to fetch even if the source does not list them: groups that have copied offsets in a read-only
+/// topic, and groups that the mirror's settings specify without a wildcard.
 fn known_here(mirror: &Mirror, view: &View) -> SortedSet<Name> {
     let named = view.config.groups.iter().filter(|pattern| !pattern.contains(['*', '?']));
     let mut names: SortedSet<Name> = named.map(|name| name.as_str().into()).collect();

@@ -31,7 +31,8 @@ use crate::mirror::{Mirror, View};
 use barrier::Trigger;
 pub(crate) use groups::rewind;
 
-/// The minimum time between two copies of all offsets. Each group and partition requires `INTERVAL_PER_ITEM` of it.
+/// The time between two copies of all offsets is the larger of this and `INTERVAL_PER_ITEM` times the number of groups
+/// and partitions.
 const INTERVAL: Duration = Duration::from_secs(2);
 const INTERVAL_PER_ITEM: Duration = Duration::from_micros(500);
 /// The pause between retries while a client or a cut-over is waiting.
@@ -40,7 +41,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(25);
 const FINISH_TIMEOUT: Duration = Duration::from_secs(3);
 /// A source that has not answered for this long counts as gone, so that clients do not wait for it.
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(5);
-/// How often a source that counts as gone is probed, and how long the first probe is waited for.
+/// How often the source is probed, and checked for being gone, while a client waits for it.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a client waits for the source's coordinator, while the source still answers Metadata requests.
 const COORDINATOR_TIMEOUT: Duration = Duration::from_mins(1);
@@ -124,7 +125,8 @@ async fn follow_groups(mirror: &Mirror) {
     }
 }
 
-/// Creates the coordinators' topics that [`finish`] will need. Errors are ignored, since `finish` would report them.
+/// Imports the transactional ids early, so that [`finish`] need not create `__transaction_state`. Errors are ignored,
+/// since `finish` would report them.
 pub(crate) async fn prepare(mirror: &Mirror) {
     let _ = mirror.env().timeout(FINISH_TIMEOUT, transactions::import_all(mirror)).await;
 }

@@ -190,8 +190,8 @@ impl Mirror {
         let import = if let Some(found) = self.ask_for_client(describe).await {
             found.into_iter().find(|one| one.id == *id && one.producer.id == producer.id)
         } else {
-            // The source does not answer. If the producer has, or may have, begun a transaction there, it must not
-            // commit that transaction here.
+            // The source does not answer, or refuses the lookup. If the producer has, or may have, begun a transaction
+            // there, it must not commit that transaction here.
             let may_have_written = self.view().has(MirrorState::is_read_only);
             let may_be_open = |known: &Transaction| {
                 known.producer.id == producer.id

@@ -18,13 +18,13 @@ use crate::error::Error;
 use crate::source::{by_name, explain};
 use crate::survey::survey;
 
-/// How long a partition may be without a leader, and how long a copy may take to reach an end of the source.
+/// How long a partition may be without a leader, and how long to wait for a copy to reach the source's end offset.
 const TIMEOUT: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(50);
 /// A range is assumed to have records if this many fetches of `PROBE_BYTES` do not reach its end.
 const PROBES_MAX: usize = 16;
 const PROBE_BYTES: i32 = 64 << 10;
-/// The probes of this many partitions share a round trip.
+/// How many partitions are probed concurrently.
 const PROBED_MAX: usize = 16;
 
 pub(super) async fn look_up(
@@ -216,7 +216,8 @@ impl Verifier<'_> {
         });
     }
 
-    /// Returns false only if fetches from the source show that `range` holds no data records.
+    /// Returns false only if `range` is empty, or fetches from the source show that it holds no data records. In a
+    /// compacted topic, a fetch that returns nothing counts as showing that.
     async fn may_have_records(&self, at: &TopicPartition, mut range: Range<Offset>) -> bool {
         for _ in 0..PROBES_MAX {
             if range.is_empty() {

@@ -45,7 +45,8 @@ impl Access for Everything {
     }
 }
 
-/// Returns whether the caller may describe the version's subject, or that of a version which refers to it.
+/// Returns whether the caller may describe the version's subject, or the subject of any version that refers to this
+/// one, directly or indirectly.
 pub fn may_read(state: &RegistryState, access: &dyn Access, version: &Version) -> bool {
     may_read_while(state, access, version, || true)
 }

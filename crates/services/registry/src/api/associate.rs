@@ -1,6 +1,7 @@
 //! Creates, changes and deletes associations, which link the key or the value of a resource (a topic) to a subject.
 //!
-//! The changes to one resource succeed or fail together. A response lists only the associations that changed.
+//! The changes to one resource succeed or fail together. A response lists only the associations that were created or
+//! updated.
 
 use std::sync::Arc;
 
@@ -71,7 +72,7 @@ fn change(call: &mut Call<'_>, fields: Fields<'_>, operation: Option<&'static st
     let resource = Resource {
         name: required("resourceName")?,
         namespace: required("resourceNamespace")?,
-        // A topic that is yet to be created has no id.
+        // A dry run needs no id, since its topic may not exist yet.
         id: if keeps { required("resourceId")? } else { fields.text("resourceId")?.unwrap_or_default() },
     };
     call.require_on(Right::AlterConfigs, Some(&resource.name), "An association")?;

@@ -53,8 +53,8 @@ impl<'a> Call<'a> {
         Ok(())
     }
 
-    /// Like [`Call::write`], for a record that stores something in `scope`. Fails if the subjects of that topic would
-    /// then exceed their size limit.
+    /// Like [`Call::write`], for a record that stores something in `scope`. Fails if the record makes the subjects of
+    /// the scope's topic grow, and they then exceed their size limit.
     pub(super) fn store(&mut self, scope: &str, record: Record) -> Result<(), Error> {
         let topic = name::topic_of(scope);
         let before = self.state.bytes_of(topic);

@@ -1,9 +1,9 @@
 //! Compares a new schema with the versions of its subject.
 //!
-//! As in Confluent's registry, versions are tried from the newest back, and the first that fails is reported. Each
-//! message has Confluent's `errorType`, which tools search for, but says in plain words who would break, where, and
-//! what to do. A *hazard* is a compatible change that alters the values a reader gets. Other registries ignore hazards.
-//! This one reports them as warnings, or as errors if the config sets `chronikStrict`.
+//! As in Confluent's registry, versions are tried from the newest back, and the first that fails is reported. The
+//! message for a broken compatibility rule has Confluent's `errorType`, which tools search for, but says in plain words
+//! who would break, where, and what to do. A *hazard* is a compatible change that alters the values a reader gets.
+//! Other registries ignore hazards. This one reports them as warnings, or as errors if the config sets `chronikStrict`.
 
 use std::fmt::Write;
 use std::sync::Arc;

@@ -78,7 +78,8 @@ impl Call<'_> {
 }
 
 impl Candidate {
-    /// Returns the subject's version with the id that this schema has.
+    /// Looks this schema's id up by its GUID, and returns the subject's newest version with that id, provided that its
+    /// text is the same.
     pub(super) fn identical(
         &self,
         state: &RegistryState,
@@ -137,7 +138,7 @@ impl Candidate {
     }
 }
 
-/// Whether submitted rules equal the stored ones. Empty ones need not be submitted.
+/// Whether submitted rules equal the stored ones. A missing rule set matches a stored one that is empty.
 fn are_same_rules<T: Default + PartialEq>(submitted: Option<&T>, stored: Option<&T>) -> bool {
     submitted == stored || submitted.is_none() && stored == Some(&T::default())
 }

@@ -1,8 +1,9 @@
 //! Registers a schema.
 //!
-//! An equal version is returned if there is one, in any mode. Otherwise the mode must allow the request, the
-//! schema inherits metadata and rules, and it must be compatible. It gets the next version number, and the id
-//! that it already has in the context or else the next one.
+//! An equal version is returned if there is one, in any mode. Otherwise the mode must allow the request, the schema
+//! inherits metadata and rules, and it must be compatible. It gets the next version number, and the id that it already
+//! has in the context or else the next one. In IMPORT mode, the request gives the id and may give the version number,
+//! nothing is inherited, and compatibility is not checked.
 
 use std::sync::Arc;
 

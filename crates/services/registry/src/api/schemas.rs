@@ -17,7 +17,8 @@ use crate::state::{Version, matches_prefix};
 /// The most versions in one listing.
 const LISTED_MAX: usize = 1000;
 
-/// Returns the versions that have the id in the path, and the subject that the request prefers.
+/// Returns the versions that have the id in the path, and the subject from the `subject` parameter, with its context
+/// and with an alias resolved.
 ///
 /// The `subject` parameter picks the context. A subject without a context is looked up in all contexts.
 fn with_id<'a>(call: &'a Call<'_>) -> Result<(&'a [Arc<Version>], String), Error> {

@@ -101,7 +101,7 @@ impl RegistryState {
         Ok(())
     }
 
-    /// Applies a record that a decision has made, and that is not in the topic yet.
+    /// Applies a record that the evaluation of a request has produced, and that is not in the topic yet.
     pub(crate) fn apply_own(&mut self, record: &Record, now_ms: i64) -> Result<(), Error> {
         self.apply(Decoded::new(
             -1,

@@ -192,7 +192,8 @@ impl RegistryState {
         inherited(&self.configs, scope).cloned().unwrap_or_default()
     }
 
-    /// Returns the default level of the registry that was taken over, if that was not BACKWARD.
+    /// Returns the default level of the registry that was taken over, if it is stored. BACKWARD is stored only to
+    /// replace another level.
     pub fn kept_level(&self) -> Option<Level> {
         self.kept_level
     }

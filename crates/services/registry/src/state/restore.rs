@@ -57,7 +57,7 @@ impl History {
     /// Returns the records to append to this registry's topic, in order, so that it has all that `lost` had.
     ///
     /// # Errors
-    /// An id or a version number means something else here.
+    /// An id or a version number of `lost` belongs to a different schema in this registry.
     pub fn restore(&self, lost: &History, now_ms: i64) -> Result<Vec<Logged>, Error> {
         lost.state.subjects.values().flatten().try_for_each(|version| self.check(version, &lost.state))?;
         let is_due = |(key, logged): &(&Key, &Logged)| match self.latest.get(key) {
@@ -110,7 +110,7 @@ impl History {
         let named = lost.ids.keys().map(String::as_str).filter(|context| *context != name::DEFAULT_CONTEXT);
         named.chain([name::DEFAULT_CONTEXT]).filter_map(|context| {
             let highest = lost.highest_id(context);
-            // A registry whose ids are nearly used up keeps those that are left.
+            // Skip no ids if the context has nearly used them up.
             let wanted =
                 highest.0.checked_add(2 * IDS_SKIPPED).map_or(highest, |_| SchemaId(highest.0 + IDS_SKIPPED));
             let kept = self.state.ids.get(context).map(|ids| ids.kept).unwrap_or_default();

@@ -5,7 +5,8 @@
 //! length u32 | due i64 | offset i64 | 1 | name u128
 //! ```
 //!
-//! A field is a length and bytes. The length is one byte: 255 for null, and 254 before a `u32`.
+//! A field is a length and bytes. The length is one byte, in which 255 means null, and 254 means that the real length
+//! follows as a `u32`.
 
 use bytes::{Buf, BufMut};
 use chronik_calls::headers::Position;
@@ -14,7 +15,8 @@ use xxhash_rust::xxh3::{xxh3_128, xxh3_128_with_seed};
 const FRAME_LEN: usize = 21;
 const NULL: u8 = 255;
 const LONG: u8 = 254;
-/// The kinds of entries. A stored `RECORD` may also be a rejected one, with a refusal.
+/// The kinds of entries. A rejected record is written as `REJECTED`, but a stored `RECORD` that has a refusal counts as
+/// rejected too.
 const RECORD: u8 = 0;
 const TOMBSTONE: u8 = 1;
 const REJECTED: u8 = 2;
@@ -166,7 +168,7 @@ impl<'a> Entry<'a> {
         }
     }
 
-    /// Returns the name that its tombstone has.
+    /// Returns the name that this record's tombstone would have: its indexed name, or else the hash of its position.
     pub(crate) fn name(self) -> NameHash {
         self.indexed_name().unwrap_or_else(|| xxh3_128_with_seed(&self.0[4..FRAME_LEN - 1], 1))
     }

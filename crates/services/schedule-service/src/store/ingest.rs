@@ -13,7 +13,7 @@ use super::log::{Fault, Kind, Log};
 use super::table::Named;
 
 pub(super) const READ_BYTES: usize = 256 << 10;
-/// A fetch is decoded in pieces. A piece has at least one batch, and otherwise at most this many decoded bytes.
+/// A fetch is decoded in pieces of at most this many decoded bytes. A larger batch is a piece of its own.
 const DECODED_BYTES_MAX: usize = 1 << 20;
 /// The memory overhead of a decoded record.
 const RECORD_BYTES: usize = 32;
@@ -238,7 +238,7 @@ impl Store {
     /// Cancels the pending and the rejected record with this id. Returns whether there was one.
     async fn cancel_id(&mut self, log: &impl Log, name: NameHash) -> Result<bool, Fault> {
         let pending = self.latest(log, name).await?;
-        // The counts are unknown while the store is loaded.
+        // The counts are unknown while the store is being loaded, when `checkpoint` is not set yet.
         let may_be_rejected = self.counts.rejected > 0 || self.checkpoint == Offset::NONE;
         let rejected =
             if may_be_rejected { self.latest(log, entry::rejected_name(name)).await? } else { None };
@@ -270,7 +270,7 @@ impl Store {
         Ok(found)
     }
 
-    /// Replaces a pending record by a copy at `offset`.
+    /// Replaces the pending record at `position` by a copy that has `offset`, and is due at `now` or earlier.
     async fn deliver_now(
         &mut self,
         log: &impl Log,

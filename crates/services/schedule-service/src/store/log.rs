@@ -48,7 +48,8 @@ pub(crate) trait Log: Sync {
 /// Why an operation of the store has failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum Fault {
-    /// A read has failed. The store is unchanged, and the operation may be repeated.
+    /// A read has failed. The operation may be partly done, but the store is consistent, and the operation may be
+    /// repeated.
     #[error("the schedule cannot be read at offset {offset} ({code}); see the broker's log")]
     Read { offset: Offset, code: ErrorCode },
     /// The operation may be repeated once there is working memory for this many bytes of records.

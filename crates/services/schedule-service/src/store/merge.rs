@@ -57,8 +57,8 @@ impl Merge<'_> {
                 held -= self.tables[at].head_bytes;
                 self.tables[at].load(log).await?;
                 let table = &mut self.tables[at];
-                // After the store is loaded, all tables have the same lower bound, and are all read here. Unload those
-                // that begin later if the cache is full.
+                // Just after the store has been loaded, all tables may have the same lower bound, and are then all read
+                // here. Unload those that begin later if the cache is full.
                 if table.next != position && held + loaded + table.head_bytes > self.heads_bytes_max {
                     table.unload();
                 }

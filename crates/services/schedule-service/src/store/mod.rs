@@ -392,7 +392,8 @@ impl Store {
         Ok(found)
     }
 
-    /// Describes at most `limit` pending records, those in the outbox first.
+    /// Describes at most `limit` pending records. Only `Select::From` includes the records in the outbox, and lists
+    /// them first.
     pub(crate) async fn list(
         &mut self,
         log: &impl Log,

@@ -1,6 +1,6 @@
 //! The records that are on their way to the target, and the round in which they are sent.
 //!
-//! A *round* is one batch for each partition of the target, with a new producer epoch and sequence 0. It is
+//! A *round* is at most one batch for each partition of the target, with a new producer epoch and sequence 0. It is
 //! checkpointed before it is sent, so a new leader can send it again, and the target drops the duplicates.
 
 use bytes::{Buf, BufMut, Bytes, TryGetError};

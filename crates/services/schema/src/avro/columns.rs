@@ -39,7 +39,7 @@ enum How {
     Decimal(Option<usize>, u128, usize),
     Enum(TypeId),
     Json(TypeId),
-    /// A record without fields.
+    /// A record without fields, or with only fields of type `null`. It becomes the boolean `true`.
     Present,
     /// The fields that are not always null, each with its position in the record.
     Record(TypeId, Vec<(usize, Step)>),

@@ -162,7 +162,8 @@ impl<'a> Comparison<'a> {
     }
 
     /// Returns `None` if a branch of the reader's union can read the writer's type. Otherwise returns the cause from
-    /// the first branch of the same kind and name, or `Cause::Branch` if there is no such branch.
+    /// the first branch of the same kind and name, or `Cause::Branch` if there is no such branch. A branch with an
+    /// ambiguous alias ends the search, and its cause is returned.
     fn branches(
         &mut self,
         branches: &[TypeId],

@@ -40,7 +40,7 @@ pub(super) fn steps_for(payload: &[u8]) -> usize {
     payload.len().saturating_mul(STEPS_PER_BYTE).saturating_add(STEPS_BASE)
 }
 
-/// Decodes the value at the start of `input`. Returns it with the steps that it has taken.
+/// Decodes the value at the start of `input`. Returns the value, and the steps of the budget that were spent on it.
 pub(super) fn next(
     types: &Types,
     id: TypeId,

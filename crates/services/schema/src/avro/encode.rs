@@ -1,9 +1,9 @@
 //! Encodes a JSON value as an Avro payload.
 //!
-//! It takes Avro's JSON encoding, and also what a person would write: a field that has a default may be left
-//! out, a union's value needs no branch name if it fits exactly one branch, and a logical type may be written as it is
-//! shown. Unknown fields are refused unless the caller says otherwise, because a misspelled one would silently get its
-//! default.
+//! It takes Avro's JSON encoding, and also what a person would write: a field that has a default may be left out, a
+//! union's value needs no branch name if it fits exactly one branch, and a logical type may be written in its readable
+//! form, such as a date string. Unknown fields are refused unless the caller says otherwise, because a misspelled one
+//! would silently get its default.
 
 use super::Schema;
 use super::binary::Fault;

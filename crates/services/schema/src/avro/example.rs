@@ -1,6 +1,7 @@
 //! Makes small values of a type, in Avro's JSON encoding, for the messages about incompatible schemas.
 //!
-//! Every function returns `None` if the value would be too large to read in a message, or if the type has none.
+//! Every function returns `None` if the value would be too large to read in a message, or if the type has no values,
+//! like an enum without symbols.
 
 use super::types::{Budget, Kind, TypeId, Types};
 use crate::Json;
@@ -44,7 +45,7 @@ impl<'a> Examples<'a> {
         }
     }
 
-    /// Returns a record in which one field may have a given value.
+    /// Returns an example of a record. If `given` is set, the field that it names gets that value.
     pub(super) fn record(&mut self, id: TypeId, mut given: Option<(&str, Json)>) -> Option<Json> {
         let Kind::Record(record) = self.types.kind(id) else { return None };
         let mut members = Members::new();

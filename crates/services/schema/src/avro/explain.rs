@@ -98,7 +98,8 @@ impl<'a> Report<'a> {
             Cause::Size { .. } => "FIXED_SIZE_MISMATCH",
             Cause::Symbols(..) => "MISSING_ENUM_SYMBOLS",
             Cause::NoDefault(_, field) => match self.reader.types.kind(field.ty) {
-                // Java compares such an enum with the writer's record.
+                // If the missing field is an enum with a default symbol, Java compares that enum with the writer's
+                // whole record, and so reports a type mismatch.
                 Kind::Enum(values) if values.default.is_some() => "TYPE_MISMATCH",
                 _ => "READER_FIELD_MISSING_DEFAULT_VALUE",
             },

@@ -87,7 +87,8 @@ impl Logical {
         })
     }
 
-    /// Returns a type's logical type, if its values are shown like `value`.
+    /// Returns the logical type of `ty`, if `value` looks like its shown form: a number for a decimal, a string for a
+    /// date or a time, and five groups of characters for a UUID.
     pub(super) fn shown_like(ty: &Type, value: &Json) -> Option<Logical> {
         Logical::of(ty).filter(|logical| match logical {
             Logical::Decimal { .. } | Logical::VariableDecimal => matches!(value, Json::Number(_)),

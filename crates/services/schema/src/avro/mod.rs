@@ -120,7 +120,8 @@ impl Schema {
     }
 
     /// Returns whether payloads and their JSON values correspond one to one. That rules out arrays and maps, which can
-    /// be split into blocks in many ways, and floats and logical types, which have several spellings.
+    /// be split into blocks in many ways, and floats and logical types, which have several spellings. The only unions
+    /// allowed are those of null and at most one other type that is not a record.
     pub(crate) fn has_one_encoding(&self) -> bool {
         let is_null = |id: &TypeId| matches!(self.types.kind(*id), Kind::Null);
         let is_record = |id: &TypeId| matches!(self.types.kind(*id), Kind::Record(_));

@@ -19,7 +19,8 @@ pub(super) fn java_text<F: LowerExp + Copy + Into<f64>>(value: F) -> String {
     }
     let mut scientific = format!("{value:e}");
     if !scientific.contains('.') && wide.abs() < 1e-37 {
-        // Only among subnormal numbers can two digits be closer than the shortest one.
+        // Java prints the closest two digits even if one digit identifies the value. Only for a subnormal number can
+        // that second digit be other than 0.
         scientific = format!("{value:.1e}");
     }
     let (mantissa, exponent) = scientific.trim_start_matches('-').split_once('e').unwrap_or(("0", "0"));

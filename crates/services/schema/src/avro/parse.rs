@@ -202,8 +202,8 @@ impl Parser {
                 properties.shift_remove("default");
                 self.symbols(members).map_err(within)?
             }
-            // Register a record before parsing its fields, which may refer to it. Until then its kind is `Null`, and no
-            // default fits it.
+            // Register a record before parsing its fields, which may refer to it. Until then its kind is `Null`, and an
+            // object is refused as a default for it.
             _ => Kind::Null,
         };
         let mut ty = Type { kind, named: Some(Box::new(named)), properties };

@@ -153,7 +153,8 @@ impl Type {
         self.named.as_ref().map_or(self.kind.keyword(), |named| named.name.full())
     }
 
-    /// Returns whether a reader of this type accepts the name of the writer's type. Namespaces do not count.
+    /// Returns whether a reader of this type accepts the name of the writer's type. Either the simple names must be
+    /// equal, or one of the reader's aliases must be the writer's full name.
     pub(super) fn accepts_name_of(&self, writer: &Type) -> bool {
         let (Some(reader), Some(writer)) = (&self.named, &writer.named) else { return true };
         reader.name.simple() == writer.name.simple() || reader.aliases.contains_key(writer.name.full())

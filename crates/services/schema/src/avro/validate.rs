@@ -10,7 +10,7 @@ use crate::InvalidPayload;
 
 /// The deepest nesting of records, arrays, maps and unions.
 const DEPTH_MAX: usize = 1000;
-/// The most records for each byte of a payload. Records take no bytes of their own.
+/// The most records for each byte of a payload, beyond a base allowance of 65,536. Records take no bytes of their own.
 const RECORDS_PER_BYTE_MAX: usize = 2;
 /// The maximum number of zero-byte array items in a payload. They are free to validate, but a consumer must build them.
 const EMPTY_ITEMS_MAX: usize = 1 << 16;

@@ -4,7 +4,7 @@
 //! demand the product of its size and the document's. Counting steps, unlike reading a clock, gives every node
 //! of a cluster the same answer.
 
-/// The cost of applying a subschema, or of looking up a name. A character in a pattern costs less.
+/// The cost of applying a subschema, or of looking up a name. Matching one character of a string costs less.
 pub(super) const VISIT: usize = 8;
 
 #[derive(Debug)]
@@ -39,7 +39,7 @@ impl Default for Allowance {
 }
 
 impl Allowance {
-    /// Runs `work` on a payload of `bytes` with its own budget, or with what is left of the allowance.
+    /// Runs `work` on a payload of `bytes` with `budget`, capped at what is left of the allowance.
     pub(super) fn lend<T>(
         &mut self,
         mut budget: Budget,

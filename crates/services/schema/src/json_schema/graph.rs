@@ -28,7 +28,7 @@ pub(super) struct Graph {
     pub has_defaults: bool,
 }
 
-/// A subschema. The keywords for a type are `None` if it has none of them.
+/// A subschema. `number`, `string`, `array` and `object` are `None` if the subschema has no keyword for that type.
 #[derive(Debug, Default)]
 pub(super) struct Node {
     pub reference: Option<NodeId>,

@@ -71,7 +71,7 @@ struct Loader<'a> {
     /// The subschema that is being read.
     place: Place<'a>,
     scope: Scope,
-    /// The property, keyword or reference that leads to it.
+    /// The property, keyword or reference that leads to `place`.
     name: &'a str,
     draft: Draft,
     properties: Properties,

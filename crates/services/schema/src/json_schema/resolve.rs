@@ -11,7 +11,7 @@ use indexmap::IndexMap;
 
 use crate::Json;
 
-/// A longer `$id` is ignored, and a longer address in a `$ref` is not found.
+/// An `$id` is ignored if it and its base URI are longer together. A longer address in a `$ref` is not found.
 const URI_BYTES_MAX: usize = 512;
 /// The maximum number of scopes, since each can add another copy of the graph.
 pub(super) const SCOPES_MAX: usize = 16;

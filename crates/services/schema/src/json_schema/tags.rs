@@ -1,7 +1,8 @@
 //! Tags of objects and properties: the keyword `confluent:tags`.
 //!
-//! A path lists each step from the root: `object.NAME` for a property, `array` for the items, `oneof.0` for a
-//! branch, and `definitions.NAME` for a definition. A path that ends in `object` is that object as a record.
+//! A path lists each step from the root: `object.NAME` for a property, `array` for the items, `oneof.0` for a branch,
+//! and `definitions.NAME` for a definition. A path that ends in `object` names the object itself, as an entity of kind
+//! `Record`.
 
 use indexmap::IndexSet;
 

@@ -105,7 +105,7 @@ struct Comparison<'a> {
     findings: Findings,
     /// The imported messages that were compared, or are about to be.
     imported: IndexSet<&'a str>,
-    /// The imported messages that are incompatible, or that use an incompatible message.
+    /// The imported messages for which `is_broken` has returned true.
     broken: IndexSet<&'a str>,
 }
 
@@ -156,7 +156,8 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    /// Returns whether an imported message, or a message that it uses, is incompatible. Compares each message once.
+    /// Returns whether an imported message, or a message that it uses, is incompatible. Each message is compared and
+    /// reported only once, so one that was first compared as part of another message counts as compatible here.
     fn is_broken(&mut self, name: &'a str) -> bool {
         let before = self.findings.count();
         let mut is_broken = false;

@@ -31,8 +31,8 @@ pub(super) struct Destination {
     topic: TopicId,
     index: PartitionIndex,
     leader: NodeId,
-    /// Whether the topic is mirrored and forwards records to its source. Only a Produce request is forwarded, so a
-    /// direct append cannot be used.
+    /// Whether the topic is mirrored, and forwards produced records to its source or holds them until the mirror's next
+    /// state. Only a Produce request is forwarded, so a direct append cannot be used.
     pub(super) is_forwarded: bool,
     pub(super) is_compacted: bool,
     pub(super) batch_bytes_max: usize,

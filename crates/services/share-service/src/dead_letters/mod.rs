@@ -33,8 +33,8 @@ use destination::Destination;
 use letters::{Form, Letters};
 use obstacle::{Blocked, Obstacle, Warnings};
 
-/// The maximum number of concurrent rounds. Writers whose previous round failed only after [`SLOW_ROUND`] have the
-/// separate limit `RETRIES_MAX`, so that a topic that does not answer delays no other.
+/// The maximum number of concurrent rounds. Writers whose previous round failed and took longer than [`SLOW_ROUND`]
+/// have the separate limit `RETRIES_MAX`, so that a topic that does not answer delays no other.
 const ROUNDS_MAX: usize = 16;
 const RETRIES_MAX: usize = 4;
 const SLOW_ROUND: Duration = Duration::from_secs(1);

@@ -76,8 +76,8 @@ impl Obstacle {
         }
     }
 
-    /// Whether the obstacle usually stays until a setting changes. Such obstacles are retried rarely, since each
-    /// attempt reads the source.
+    /// Whether to retry rarely. This holds only for a letter that is too large: that usually lasts until a setting
+    /// changes, and each attempt reads the source.
     pub(super) fn lasts_until_reconfigured(&self) -> bool {
         matches!(self, Obstacle::TooLarge { .. })
     }

@@ -1,7 +1,7 @@
 //! Completes a round of an upsert table: deletes the rows that its records replace.
 //!
-//! The round has written a row for each record, and [`lookup`] finds the older rows of their keys. Each delete file
-//! lists rows of one data file, and no row is listed twice. A data file without a live row is removed.
+//! The round has already written its new rows, and [`lookup`] finds the older rows of its records' keys. Each delete
+//! file lists rows of one data file, and no row is listed twice. A data file without a live row is removed.
 
 mod lookup;
 pub(crate) mod spill;

@@ -209,7 +209,7 @@ impl Machine {
         matches!(self.running, Some((JobKind::Merge | JobKind::Erase, _)))
     }
 
-    /// Whether the last job of some kind has failed, and is still needed under `plan`.
+    /// Whether the last sweep has failed, or the last merge has failed and `plan` still has files to merge.
     pub fn has_failed_job(&self, plan: &Plan) -> bool {
         self.retries.keys().any(|kind| *kind != JobKind::Merge || !plan.merges.is_empty())
     }

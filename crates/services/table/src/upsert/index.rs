@@ -7,7 +7,7 @@
 //! | --- | --- |
 //! | blocks | 256 entries each, sorted: the hash of a key (12 bytes) and the position of its row (4) |
 //! | fences | the first four bytes of each block |
-//! | filter | a Bloom filter of 12 bits for each key, which sets five bits in one word of 64; in pages of 16 words |
+//! | filter | a Bloom filter with 12 bits per key, in pages of 16 words; a key sets five bits of one 64-bit word |
 
 use std::ops::Range;
 

@@ -42,7 +42,7 @@ pub struct Findings {
     pub examples: Vec<String>,
     /// The number of rows with a `_kafka_error`, plus the bad records that were skipped.
     pub incomplete: u64,
-    /// The rows whose records are gone or cannot be decoded.
+    /// The rows whose records are older than the compared offsets, are gone, or cannot be decoded.
     pub unchecked: u64,
 }
 

@@ -147,7 +147,7 @@ impl Rules {
                 };
                 entries.len() == members.len() && entries.iter().all(is_entry)
             }
-            // Each step goes one level into `wanted`, whose depth is bounded.
+            // This recursion ends, since each step goes one level into `wanted`, whose depth is bounded.
             (Cell::String(text), Json::Object(_) | Json::Array(_)) if text.starts_with(['{', '[']) => {
                 let format = if self.format == Format::Avro { Format::Json } else { self.format };
                 Json::parse(text)

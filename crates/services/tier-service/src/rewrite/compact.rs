@@ -183,7 +183,8 @@ impl Job {
         Ok(())
     }
 
-    /// Replaces the groups of `spans` that the map changes. Local segments are uploaded in between.
+    /// Replaces each group of `spans` below the end of the offset map with one compacted segment, unless the group is a
+    /// single unchanged segment. After each group it uploads a local segment, if one is due.
     async fn copy(
         &mut self,
         mut cleaning: Blocking<RemoteCleaning>,

@@ -1,6 +1,6 @@
 //! The work that reads remote segments back: merging, compaction and recall (docs/design/tier-rewrites.md).
 //!
-//! Every job checks whether such work is due, but the scheduler allows only a few at a time to do it.
+//! Any job may find that such work is due, but the scheduler allows only a few jobs at a time to do it.
 
 mod compact;
 mod recall;

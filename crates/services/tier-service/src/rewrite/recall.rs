@@ -27,7 +27,7 @@ impl Job {
         let span = self.segments(|segments| {
             let holder = segments.find(&lineage, end.plus(-1))?.segment;
             let last = segments.spans(&lineage, holder.start).take_while(|span| span.start < end).last()?;
-            // The log may start within a batch.
+            // The log may start within a batch, so recall its first segment from that segment's own start.
             Some(Span {
                 start: if last.start == lineage.start { last.segment.start } else { last.start },
                 end,

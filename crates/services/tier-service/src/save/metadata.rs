@@ -38,7 +38,8 @@ pub(super) fn describe(cluster: &Cluster, image: &MetadataImage) -> Topics {
     }
 }
 
-/// Returns the topic of this cluster's registry, or that of a registry which runs beside it.
+/// Returns the topic of the built-in schema registry. If this node has no registry, returns the topic with the default
+/// name, provided that it looks like a registry's: compacted, with one partition.
 pub(super) fn schemas_topic<'a>(cluster: &Cluster, image: &'a MetadataImage) -> Option<&'a Arc<Topic>> {
     if chronik_types::planted!(RestoreWithoutSchemas) {
         return None;

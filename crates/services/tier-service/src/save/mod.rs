@@ -22,7 +22,8 @@ use chronik_types::{LeaderEpoch, Offset, SortedMap, TopicId};
 
 use super::{Failure, Tiering};
 
-/// How often changed topics and starts are saved, unless offsets are saved more often.
+/// The longest pause between two checks for changed metadata and log start offsets. The pause is shorter if the
+/// configured interval for saving group offsets is.
 const INTERVAL_MAX: Duration = Duration::from_secs(5);
 
 /// What this broker has saved, or is about to.
@@ -33,7 +34,8 @@ struct Saver {
     saved: Saved,
     has_changed: bool,
     sequence: u64,
-    /// The objects that `saved` includes, which are deleted once it is written.
+    /// The objects whose content `saved` includes. After a successful write the last one is the current object, and the
+    /// others are deleted.
     superseded: Vec<SavedObject>,
     /// The number of registered brokers at the last search for objects that were left behind.
     searched_with: Option<usize>,

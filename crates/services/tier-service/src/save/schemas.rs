@@ -87,7 +87,7 @@ async fn save(tiering: &Tiering, extent: &Extent, image_end: Offset) -> Result<(
         from = fetched.next;
         let add = move || {
             for batch in fetched.batches() {
-                // The registry skips such a batch too, and logs it.
+                // Skip an unreadable batch. The registry skips it too, and logs it.
                 let _ = batch.for_each_record(|record| schemas.push(&record));
             }
             schemas

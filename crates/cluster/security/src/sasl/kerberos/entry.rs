@@ -30,7 +30,8 @@ impl Krb5Entry {
     /// Reads the entry of the mechanism GSSAPI.
     ///
     /// # Errors
-    /// There is none, or it names no credentials.
+    /// The entry is missing or malformed, lacks credentials or their principal, or has a `serviceName` that differs
+    /// from `sasl.kerberos.service.name`.
     pub fn of(sasl: &SaslConfig, krb5: &Krb5Conf) -> Result<Krb5Entry, String> {
         let text =
             sasl.jaas.get(Mechanism::Gssapi.name()).ok_or("there is no sasl.jaas.config for GSSAPI")?;

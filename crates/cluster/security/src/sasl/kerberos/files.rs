@@ -28,7 +28,7 @@ pub(super) struct KeytabKey {
 }
 
 impl Keytab {
-    /// Parses a keytab. Of keys that are not AES it keeps only the names.
+    /// Parses a keytab. For a key that is not AES, only the principal's name is kept.
     ///
     /// # Errors
     /// `Foreign` if the file has another format, `Damaged` if it is malformed.
@@ -85,7 +85,7 @@ impl Keytab {
     }
 }
 
-/// Returns the newest ticket-granting ticket of the cache's principal, if it has one with an AES session key.
+/// Of the cache principal's ticket-granting tickets with an AES session key, returns the one that expires last.
 ///
 /// # Errors
 /// `Foreign` if the file has another format, `Damaged` if it is malformed.

@@ -1,6 +1,7 @@
 //! Gets tickets from a KDC: the AS exchange with pre-authentication, and the TGS exchange (RFC 4120, 3.1 and 3.3).
 //!
-//! Only the encrypted part of a reply is trusted, and only if it repeats the request's nonce and names.
+//! A reply is trusted only if its encrypted part repeats the request's nonce. It must also name the client and the
+//! service that were asked for, except that a referral names another realm's ticket-granting service.
 
 use std::num::NonZeroU32;
 
@@ -170,7 +171,8 @@ pub fn log_in(
     Ok(got)
 }
 
-/// Gets a ticket for `service` with a ticket-granting ticket, through other realms if it is not in the client's.
+/// Gets a ticket for `service` with a ticket-granting ticket. If the service is not in the client's realm, this goes
+/// through the KDCs of other realms.
 ///
 /// # Errors
 /// No KDC answers, one refuses, a reply is invalid, or there are too many referrals.

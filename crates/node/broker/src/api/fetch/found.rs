@@ -107,8 +107,8 @@ impl Found {
         Ok(Loaded { records: Records::Bytes(unread.hold(bytes)), count, end, aborted })
     }
 
-    /// For `READ_COMMITTED`, returns the aborted transactions among the records. `end` gives the offset after them, or
-    /// `None` if there are none.
+    /// For `READ_COMMITTED`, returns the aborted transactions among the records. `end` gives the offset after the last
+    /// record, or `None` if there are no records.
     fn aborted_before(
         &self,
         end: impl FnOnce() -> Option<Offset>,

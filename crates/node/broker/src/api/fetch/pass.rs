@@ -575,7 +575,7 @@ impl Scan<'_> {
         if let Some(diverging) = readable.diverging {
             answer.diverging_epoch = Some((diverging.epoch, diverging.end_offset));
         } else if readable.is_remote && self.limits.is_follower() {
-            // Kafka's followers take their log start offset from this answer.
+            // Keep the offsets in this error response, because Kafka's followers take their log start offset from it.
             answer.error = ErrorCode::OffsetMovedToTieredStorage;
         } else if let Some(nearest) = self.selector.as_ref().and_then(nearest) {
             answer.preferred_read_replica = nearest;

@@ -53,7 +53,7 @@ use crate::reply::Started;
 const INLINE_COMPRESSED_MAX: usize = 256;
 /// A batch that is recompressed counts as this many towards [`INLINE_COMPRESSED_MAX`].
 const RECOMPRESSED_WEIGHT: usize = 32;
-/// How much recompression may add to a request before that counts against the user's share of memory.
+/// The bytes that recompression may add to a request before the excess counts against the user's share of memory.
 const GROWTH_BYTES_FREE: usize = 4 << 20;
 /// The factor by which recompression may enlarge a request before the excess counts against the byte quota.
 const GROWTH_FACTOR_FREE: usize = 32;
@@ -357,7 +357,7 @@ struct Check<'a> {
     transactional_id: Option<&'a Name>,
     /// Whether the request version allows zstd (v7 and later, KIP-110). Clients older than that cannot read it.
     may_be_zstd: bool,
-    /// How many compressed batches the request has had so far.
+    /// How many compressed batches the request has had so far. A recompressed one counts as [`RECOMPRESSED_WEIGHT`].
     compressed: Cell<usize>,
     /// Whether a hook applies to a topic of the request.
     has_hooks: Cell<bool>,

@@ -2,8 +2,8 @@
 //!
 //! [`asked`] says what each of Kafka's APIs changes, and [`answered`] finds the outcomes in the response. Chronik's own
 //! calls are described by their rows in the table of calls. The audit lines are queued when the request ends, even if
-//! it is abandoned, so that a client cannot avoid them by disconnecting. A client whose earlier lines are still
-//! unwritten waits before its next change.
+//! it is abandoned, so that a client cannot avoid them by disconnecting. A client with too many unwritten lines (a
+//! backlog) waits before its next change.
 
 mod answered;
 mod asked;
@@ -40,7 +40,7 @@ const READERS_MAX: usize = 50_000;
 const BACKLOG_TIMEOUT: Duration = Duration::from_secs(30);
 const BACKLOG_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A change was refused, because the audit log has not yet written the client's earlier lines.
+/// A change was refused, because too many of the client's earlier audit lines are still unwritten.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "this user's earlier changes are not yet written to the audit log; try again, or check what reads chronik.audit.log"

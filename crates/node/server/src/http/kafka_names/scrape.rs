@@ -1,7 +1,8 @@
 //! Reads the samples of Kafka's series from a node.
 //!
-//! The samples of a per-partition series add up to the same total as Kafka's, even if there are too many partitions to
-//! name, or their names are hidden. Otherwise an alert on that sum would be silent on a secured cluster.
+//! For log sizes and for conditions such as under-replicated, the per-partition samples add up to the same total as
+//! Kafka's, even if there are too many partitions to name, or their names are hidden. Otherwise an alert on that sum
+//! would be silent on a secured cluster.
 
 use std::sync::Arc;
 

@@ -41,7 +41,8 @@ struct Shared {
 }
 
 impl AuditLog {
-    /// Opens the file for appending, or `stderr`. A new file is readable by its owner only.
+    /// Opens the file at `path` for appending. The path `stderr` means standard error. A new file is readable by its
+    /// owner only.
     ///
     /// # Errors
     /// The file cannot be opened for writing, or the thread cannot be started.

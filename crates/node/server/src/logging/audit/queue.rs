@@ -1,7 +1,8 @@
 //! The unwritten lines of the audit log, and the rules for what is dropped.
 //!
-//! Every limit applies to one party (a user, an anonymous address or a service), so that a flood from one party never
-//! causes another's lines to be dropped. The limits shrink only when many parties have a backlog at once.
+//! Every limit applies to one party (a user, an anonymous address, a service, or all unauthenticated clients together),
+//! so that a flood from one party never causes another's lines to be dropped. The limits shrink only when many parties
+//! have a backlog at once.
 
 use std::collections::VecDeque;
 use std::net::IpAddr;
@@ -13,7 +14,8 @@ use chronik_types::SortedMap;
 
 use super::line;
 
-/// With this many unwritten bytes, a party's events are dropped, except for changes.
+/// With this many unwritten bytes, a party's events are dropped, except for a client's changes that may have taken
+/// effect.
 const DROP_BYTES: usize = 4 << 20;
 /// With this many unwritten bytes, a party's changes must wait. This is above [`DROP_BYTES`], so that logins and reads
 /// alone never hold up a change.
@@ -107,8 +109,8 @@ impl Queue {
         false
     }
 
-    /// Queues the lines of an admitted event while its party is below [`DROP_BYTES`]. If some lines do not fit, counts
-    /// the event as dropped and returns false.
+    /// Queues the first line of an admitted event, and the further ones while its party is below [`DROP_BYTES`]. If
+    /// some lines do not fit, counts the event as dropped and returns false.
     pub(super) fn push_admitted(&mut self, source: Source, party: &Party, lines: Vec<String>) -> bool {
         for (place, line) in lines.into_iter().enumerate() {
             if place > 0 && self.exceeds(party, DROP_BYTES) {

@@ -18,8 +18,9 @@ pub(super) fn compress(plain: &mut Pieces<'_>, level: u32, out: &mut Vec<u8>) {
     encoder.finish().expect("writing to memory cannot fail");
 }
 
-/// Returns an upper bound on the decompressed size of `body`. A gzip member ends with its decompressed size, which is
-/// exact if `body` has only one member. If `body` may contain a second member, the maximum ratio gives the bound.
+/// Returns an upper bound on the decompressed size of a valid `body`. A gzip member ends with its decompressed size,
+/// which is exact if `body` has only one member. If `body` may contain a second member, the maximum ratio gives the
+/// bound.
 pub(super) fn decompressed_len_bound(body: &[u8]) -> usize {
     let possible = body.len().saturating_mul(RATIO_MAX);
     let is_single = !body.windows(4).skip(1).any(|start| matches!(start, [0x1f, 0x8b, 8, ..0x20]));

@@ -5,8 +5,8 @@
 //! default; those are rejected. Blocks are decoded by the C library that those consumers use too, which enforces LZ4's
 //! end-of-block rules.
 //!
-//! The buffer for a block is bounded by the block's compressed length, so a frame header that declares 4 MiB blocks
-//! costs no memory.
+//! The buffer for a block is at most 255 times the block's compressed length, so merely declaring 4 MiB blocks in the
+//! frame header costs no memory.
 
 use std::cell::Cell;
 use std::io::{self, BufRead, Read};

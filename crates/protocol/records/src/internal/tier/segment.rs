@@ -60,7 +60,7 @@ pub enum SegmentState {
 /// cluster's topic, but never deletes them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Origin {
-    /// The other cluster's key prefix in the same bucket.
+    /// The key prefix of the cluster that uploaded the objects, in the same bucket.
     pub prefix: Arc<str>,
     pub topic: Arc<str>,
     pub topic_id: TopicId,

@@ -1,7 +1,8 @@
 //! Looks for a document that shows an incompatibility.
 //!
 //! It tries a few values at the path of the finding, inside the smallest document that the writer allows. A document is
-//! returned only if the writer's schema accepts it and the reader's refuses it, including any value at that path.
+//! returned only if the writer's schema accepts it and the reader's refuses it. If the document has a value at that
+//! path, the reader's subschema there must refuse the value too.
 
 use super::*;
 use crate::Json;

@@ -1,7 +1,7 @@
 //! Confluent's compatibility rules for JSON Schema: the reader must accept what the writer does, keyword by keyword.
 //!
-//! The rules are neither sound nor complete; `hazards` reports what they miss. A pair of subschemas is compared
-//! once, and counts as compatible while it is being compared, which ends recursion.
+//! The rules are neither sound nor complete; `hazards` reports what they miss. The verdict for a pair of subschemas is
+//! cached. A pair counts as compatible while it is being compared, which ends recursion.
 
 mod combined;
 mod containers;

@@ -1,8 +1,8 @@
 //! The regular expressions of `pattern` and `patternProperties`: ECMA-262, and Java's common additions.
 //!
-//! Schemas use look-around and back-references, which need backtracking. The matcher here draws every step from
-//! the caller's budget, and a program is never larger than its source, so neither a pattern nor a string can
-//! take unbounded time. The `regex` crates offer no such bound across many patterns and strings.
+//! Schemas use look-around and back-references, which need backtracking. The matcher here draws every step from the
+//! caller's budget, and a program's size is linear in that of its source, so neither a pattern nor a string can take
+//! unbounded time. The `regex` crates offer no such bound across many patterns and strings.
 
 mod parse;
 mod run;

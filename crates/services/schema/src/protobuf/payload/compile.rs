@@ -1,4 +1,5 @@
-//! Compiles the tables of a schema's messages, and of the built-in ones that they use.
+//! Compiles the tables of a schema's messages, and of the imported and built-in ones that they use. If one of them uses
+//! `Any`, all messages that the schema sees are compiled.
 
 use chronik_types::SortedMap;
 
@@ -113,7 +114,7 @@ impl<'a> Compiler<'a> {
         Some(FieldType { kind, wire_type: WireType::StartGroup, ..field })
     }
 
-    /// Returns `None` for a field that no payload can have, or whose type is unknown.
+    /// Returns `None` for a field whose number is out of range, or whose type is unknown.
     fn field(&mut self, field: &Field, syntax: Syntax, oneof: Option<usize>) -> Option<FieldType> {
         let number = u32::try_from(field.number).ok().filter(|number| (1..1 << 29).contains(number))?;
         let repeated = field.label == Some(Label::Repeated);

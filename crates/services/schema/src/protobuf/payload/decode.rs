@@ -12,7 +12,7 @@ const RESULT_BYTES_MAX: usize = 64 << 20;
 /// What a value takes, roughly.
 const VALUE_BYTES: usize = 128;
 
-/// A field with its position in `MessageType::fields`.
+/// A value of a field, with the field's position in `MessageType::fields`.
 pub(super) type Found<'a> = (usize, Raw<'a>);
 
 pub(super) fn decode(codec: &Codec, id: MessageId, payload: &[u8]) -> Result<Json, Fault> {
@@ -206,7 +206,8 @@ impl Decoder<'_> {
 }
 
 impl Codec {
-    /// Returns the message that the `type_url` of an `Any` refers to, if the schema or a dependency declares it.
+    /// Returns the message that the `type_url` of an `Any` refers to, if the schema, a dependency or a built-in file
+    /// declares it.
     pub(super) fn type_of_url(&self, url: &str) -> Option<MessageId> {
         self.by_name.get(url.rsplit('/').next()?).copied()
     }

@@ -47,7 +47,7 @@ struct MessageType {
     is_map_entry: bool,
     /// The nested messages that the text declares.
     nested: Vec<MessageId>,
-    /// How many types the text's `map` fields and groups add to those in a descriptor.
+    /// How many more nested types a descriptor has than the text: one for each `map` field and each group.
     hidden_entries: usize,
     /// The index of each field by both of its names. Built for the first value that is encoded.
     by_name: OnceLock<IndexMap<String, usize>>,
@@ -68,7 +68,8 @@ struct FieldType {
     /// Whether a string must be UTF-8, as in proto3.
     checks_utf8: bool,
     oneof: Option<usize>,
-    /// One bit for each of a message's first 128 required fields, else 0. Further ones are not checked.
+    /// A distinct bit if this is one of the message's first 128 required fields, else 0. Further required fields are
+    /// not checked.
     required_bit: u128,
 }
 

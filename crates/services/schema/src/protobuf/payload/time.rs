@@ -15,7 +15,7 @@ const NANOS_MAX: i32 = 999_999_999;
 /// The longest duration, 10,000 years.
 const DURATION_SECONDS_MAX: u64 = 315_576_000_000;
 
-/// Prints a timestamp. Returns `None` outside the years 1 to 9999.
+/// Prints a timestamp. Returns `None` outside the years 1 to 9999, or if `nanos` is out of range.
 pub(super) fn print_timestamp(Time { seconds, nanos }: Time) -> Option<String> {
     let time = EPOCH.checked_add(SignedDuration::from_secs(seconds)).ok()?;
     (time.year() >= 1 && (0..=NANOS_MAX).contains(&nanos))

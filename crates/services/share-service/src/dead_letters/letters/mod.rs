@@ -110,7 +110,7 @@ struct Maker<'a> {
     form: &'a Form,
     ranges: &'a [DeadRange],
     batches: Vec<LetterBatch>,
-    /// The size of `batches`.
+    /// The size of `batches` before compression.
     bytes: usize,
     open: BatchBuilder,
     /// The codec of the latest source batch that was compressed.
@@ -288,8 +288,8 @@ impl Maker<'_> {
     }
 }
 
-/// Compresses a batch if that at least halves it. Otherwise a few highly compressed records could fill the disk with
-/// letters.
+/// Compresses a batch if that at least halves it. Without compression, a few highly compressed source records could
+/// fill the disk with letters.
 fn shrink(plain: Bytes, codec: Codec) -> Bytes {
     if codec == Codec::None {
         return plain;
