@@ -146,7 +146,7 @@ fn a_copy_is_read_only_until_it_stops_in_a_new_epoch() {
     assert!(start(&mut cluster, false).contains("--failback"));
     assert_eq!(start(&mut cluster, true), "");
     assert_eq!(cluster.state().mirrored("orders").unwrap().state, MirrorState::Recovering);
-    assert!(set(&mut cluster, MirrorState::Paused, None).contains("cannot be paused"));
+    assert!(set(&mut cluster, MirrorState::Paused, None).contains("to paused."));
 }
 
 #[test]
@@ -200,7 +200,7 @@ fn a_stored_login_is_not_sent_to_another_address() {
 fn only_the_coordinator_completes_a_cutover() {
     let mut cluster = mirroring();
     assert_eq!(set(&mut cluster, MirrorState::Stopping, None), "");
-    assert!(set(&mut cluster, MirrorState::Fencing, None).contains("cannot be fencing"));
+    assert!(set(&mut cluster, MirrorState::Fencing, None).contains("to fencing."));
     assert!(set(&mut cluster, MirrorState::Fencing, Some(2)).contains("no longer the mirror coordinator"));
     assert!(set(&mut cluster, MirrorState::Moved, Some(1)).contains("cannot be moved"));
     assert_eq!(set(&mut cluster, MirrorState::Fencing, Some(1)), "");
