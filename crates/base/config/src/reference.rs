@@ -11,9 +11,10 @@ This page is generated from the table in `crates/base/config/src/table/` by `chr
 
 Chronik reads Kafka's `server.properties` keys from the file given with `--config`, from `KAFKA_*` environment variables
 (as Kafka's container image maps them: `KAFKA_LOG_DIRS` is `log.dirs`) and from `--set key=value`; later ones win.
-An unknown key is an error. The column *Chronik* shows how Chronik treats a key:
+An unknown key is an error, except in an environment variable, where it is ignored with a warning.
+The column *Chronik* shows how Chronik treats a key:
 
-- **acts**: the same as in Kafka;
+- **acts**: it takes effect, as the last column describes;
 - **ignored**: accepted, with a warning in the log of the node that starts with it or, when it is set while running, of the
   controller; it tunes something that does not exist here;
 - **not yet**: its feature is not built. Another value than the default gets a warning in a file, and is refused

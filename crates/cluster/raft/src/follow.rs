@@ -141,8 +141,8 @@ impl Raft {
     }
 
     /// Re-enables voting after data loss, once this log reaches a high watermark in the leader's own epoch. That leader
-    /// was elected by other voters, which had all earlier committed records. It has also learned this log's true end
-    /// from this fetch, so it relies on nothing beyond it.
+    /// was elected by other voters, which had all earlier committed records. This fetch has also told the leader where
+    /// this log now ends, so the leader does not count on this node for any later record.
     fn check_log_restored(&mut self, held: Offset, mark: Offset) {
         let is_established = mark <= held && self.log.epoch_before(mark) == Some(self.state.epoch);
         if self.has_lost_log && mark > Offset::ZERO && is_established {

@@ -137,8 +137,8 @@ impl Queue {
             let writing = match due {
                 Due::Begun(writing) => writing,
                 Due::New(state_epoch, change) => {
-                    // Without sessions, an administrator may have reset the group's offsets. Check that first, or this
-                    // write would undo it.
+                    // While the share partition has no sessions, an administrator may reset the group's offsets. Check
+                    // the stored state first, or this write would undo the reset.
                     if self.with_state(|state| state.unused.is_some())
                         && let Err(closure) = self.check().await
                     {

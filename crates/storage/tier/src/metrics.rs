@@ -24,7 +24,7 @@ chronik_runtime::metrics! {
 }
 
 chronik_runtime::metrics! {
-    /// A topic's metrics. The gauges sum over the partitions that this broker leads.
+    /// A topic's metrics. The gauges, except `delete_lag_*`, sum over the partitions that this broker leads.
     #[derive(Debug, Default)]
     pub struct TopicMetrics {
         pub remote_bytes: Gauge = "chronik_tier_remote_bytes", "Size of the remote segments";

@@ -78,7 +78,7 @@ keys! { GROUPS, Broker;
     "group.share.assignors", List = "simple", SomeTexts, Medium, ReadOnly, public, Acts,
         "Assignor of share groups; there is only simple.";
     "group.share.delivery.count.limit", Int = "5", Range(2, 10), Medium, ReadOnly, public, Acts,
-        "How often a share group delivers a record before it gives up.";
+        "How many times a share group delivers a record before it gives up.";
     "group.share.dlq.manager.class.name",
         String = "org.apache.kafka.server.share.dlq.DefaultShareGroupDLQManager", Any, Medium, ReadOnly, internal,
         Refused(PLUGIN),

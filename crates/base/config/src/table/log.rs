@@ -26,7 +26,7 @@ keys! { LOG, Broker;
     "log.cleaner.io.buffer.load.factor", Double = "0.9", Any, Medium, ClusterWide, public, Acts,
         "Maximum load factor of the log cleaner's offset map.";
     "log.cleaner.io.buffer.size", Int = "524288", Min(0), Medium, ClusterWide, public, Acts,
-        "Fewest bytes that a compaction handles between two pauses.";
+        "Minimum bytes that the log cleaner processes between two pauses for its throttle.";
     "log.cleaner.io.max.bytes.per.second", Double = "1.7976931348623157E308", Any, Medium, ClusterWide,
         public, Acts,
         "Most bytes per second that the compaction reads and writes.";

@@ -79,7 +79,7 @@ keys! { OWN, Broker;
     "chronik.failure.timeout.ms", Int = "1500", Min(0), Medium, ReadOnly, public, Acts,
         "How long a disk may hang, or a node be silent or unreachable, before failover; 0 uses only Kafka's timeouts.";
     "chronik.disk.slow.ms", Int = "200", Min(0), Medium, ReadOnly, public, Acts,
-        "A log directory whose syncs are slower than this and than other brokers' hands over its partitions; 0 disables it.";
+        "Sync time above which a disk hands over its partitions, if other brokers sync much faster; 0 disables it.";
     "chronik.change.feed.enable", Boolean = "true", Any, Low, ReadOnly, public, Acts,
         "Whether a new cluster gets the topic __meta, and this broker writes every change of the cluster's metadata to it.";
     "chronik.balance", String = "advise", OneOf(&["off", "advise", "auto"]), High, ClusterWide, public, Acts,

@@ -36,11 +36,11 @@ keys! { REGISTRY, Broker;
     "chronik.registry.group.id", String = "schema-registry", Any, Low, ReadOnly, public, Acts,
         "The group of Confluent's or Karapace's instances; while it has members, writes go to its leader.";
     "chronik.registry.forward.urls", List = "", Texts, Low, ReadOnly, public, Acts,
-        "The instances of that other registry, such as http://registry-1:8081; no write is forwarded elsewhere.";
+        "The only instances of another registry to which writes may be forwarded, such as http://registry-1:8081.";
     "chronik.registry.forward.authorization", Password = null, Any, Low, ReadOnly, public, Acts,
-        "The Authorization header of the writes that are forwarded to that leader.";
+        "The Authorization header of the writes that are forwarded to another registry's leader.";
     "chronik.registry.forward.truststore.location", String = null, Any, Low, ReadOnly, public, Acts,
-        "A file with the certificates to trust for that leader; unset trusts those of the system.";
+        "A file with the certificates to trust for another registry's leader; unset trusts those of the system.";
     "chronik.registry.produce.unknown.members", String = "refuse", OneOf(&["refuse", "drop"]), Low, ReadOnly, public, Acts,
         "What producing over HTTP does with an unknown JSON member in a record or in its Avro data.";
 }

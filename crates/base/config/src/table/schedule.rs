@@ -9,7 +9,7 @@ keys! { SCHEDULE, Topic;
         "How far ahead a record may be scheduled. The default is 400 days.";
     "chronik.schedule.partitioner", String = "auto", OneOf(&["auto", "murmur2", "crc32", "fnv1a"]), Low, ClusterWide,
         internal, Acts,
-        "How the producers hash keys. With auto, a record keeps its partition if the target has as many; else murmur2.";
+        "How producers hash keys. auto keeps a record's partition if the partition counts match, or else uses murmur2.";
     "chronik.schedule.delete.on.disable", Boolean = "false", Any, Low, ClusterWide, internal, Acts,
         "Set it together with removing chronik.schedule.target, to confirm that pending records are given up.";
 }

@@ -43,7 +43,7 @@ keys! { GROUP, Group;
         Acts,
         "Where a share group starts: latest, earliest or by_duration and an ISO 8601 duration.";
     "share.delivery.count.limit", Int = "5", Min(2), Medium, ClusterWide, public, Acts,
-        "How often a record is delivered before it is given up.";
+        "How many times a record is delivered before it is given up.";
     "share.heartbeat.interval.ms", Int = "5000", Min(1), Medium, ClusterWide, public, Acts,
         "Heartbeat interval of the share group's members.";
     "share.isolation.level", String = "read_uncommitted", OneOf(&["read_committed", "read_uncommitted"]),

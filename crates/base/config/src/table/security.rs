@@ -6,7 +6,7 @@ keys! { SECURITY, Broker;
     "allow.everyone.if.no.acl.found", Boolean = "false", Any, Medium, ReadOnly, internal, Acts,
         "Whether everybody may use a resource that has no ACLs.";
     "authorizer.class.name", String = "", Any, Low, ReadOnly, public, Acts,
-        "org.apache.kafka.metadata.authorizer.StandardAuthorizer has ACLs decide who may do what; empty allows everything.";
+        "org.apache.kafka.metadata.authorizer.StandardAuthorizer enables ACLs; empty allows everything.";
     "connection.failed.authentication.delay.ms", Int = "100", Min(0), Low, ReadOnly, public, Acts,
         "How long the answer to a failed authentication is held back.";
     "connections.max.reauth.ms", Long = "0", Any, Medium, ReadOnly, public, Acts,
@@ -102,7 +102,7 @@ keys! { SECURITY, Broker;
     "sasl.oauthbearer.clock.skew.seconds", Int = "30", Any, Low, ReadOnly, public, Acts,
         "Tolerated difference of clocks.";
     "sasl.oauthbearer.expected.audience", List = "", Texts, High, ReadOnly, public, Acts,
-        "Audiences that a token must name.";
+        "Accepted audiences; a token must name at least one of them.";
     "sasl.oauthbearer.expected.issuer", String = null, Any, High, ReadOnly, public, Acts,
         "Issuer that a token must name.";
     "sasl.oauthbearer.jwks.endpoint.refresh.ms", Long = "3600000", Any, Low, ReadOnly, public, Acts,

@@ -10,7 +10,7 @@ keys! { TABLE, Topic;
     "chronik.table.interval.ms", Long = "60000", Min(100), Medium, ClusterWide, internal, Acts,
         "How often new records are committed to the table.";
     "chronik.table.value", String = "schema", OneOf(&["schema", "binary", "string"]), Low, ClusterWide, internal, Acts,
-        "How values become columns: by their schema or by the declared columns, or as the one column value.";
+        "With schema, columns follow the schema or the declaration; binary and string give one column named value.";
     "chronik.table.columns", String = "", Columns, Medium, ClusterWide, internal, Acts,
         "The declared columns, such as item string, price double. `chronik table declare` finds them for plain JSON.";
     "chronik.table.closed", Boolean = "false", Any, Low, ClusterWide, internal, Acts,
@@ -39,23 +39,23 @@ keys! { TABLES, Broker;
     "chronik.tables.cache.bytes", Long = "67108864", Min(0), Low, ClusterWide, public, Acts,
         "Memory for the key filters of upsert tables, under 2 bytes a row. Beyond it, commits read more from the store.";
     "chronik.tables.overhead.bytes", Long = "8388608", Min(0), Low, ClusterWide, public, Acts,
-        "File overhead allowed for records with scattered dates, per topic and broker in 10 minutes; more is refused.";
+        "Allowance per topic, broker and 10 minutes for the extra table files of batches that span many days.";
     "chronik.tables.unencrypted.enable", Boolean = "false", Any, Low, ClusterWide, public, Acts,
         "Whether tables are written although remote segments are encrypted. Their files never are.";
     "chronik.tables.catalog.url", String = null, Any, Medium, ReadOnly, public, Acts,
         "An Iceberg REST catalog, without /v1, in which new tables are created; unset uses the built-in one.";
     "chronik.tables.catalog.warehouse", String = null, Any, Low, ReadOnly, public, Acts,
-        "The warehouse to ask that catalog for.";
+        "The warehouse to request from the external Iceberg catalog.";
     "chronik.tables.catalog.namespace", String = "kafka", Any, Low, ReadOnly, public, Acts,
-        "The namespace of the tables in that catalog; dots separate its levels.";
+        "The namespace of the tables in the external Iceberg catalog; dots separate its levels.";
     "chronik.tables.catalog.token", Password = null, Any, Low, ReadOnly, public, Acts,
-        "A bearer token for that catalog.";
+        "A bearer token for the external Iceberg catalog.";
     "chronik.tables.catalog.credential", Password = null, Any, Low, ReadOnly, public, Acts,
-        "CLIENT_ID:SECRET, with which tokens for that catalog are fetched.";
+        "CLIENT_ID:SECRET, with which tokens for the external Iceberg catalog are fetched.";
     "chronik.tables.catalog.oauth.url", String = null, Any, Low, ReadOnly, public, Acts,
-        "Where those tokens are fetched; unset is the catalog's own /v1/oauth/tokens.";
+        "Where tokens for the external Iceberg catalog are fetched; unset is the catalog's own /v1/oauth/tokens.";
     "chronik.tables.catalog.oauth.scope", String = "catalog", Any, Low, ReadOnly, public, Acts,
-        "The scope of those tokens.";
+        "The scope of the OAuth tokens for the external Iceberg catalog.";
     "chronik.tables.catalog.truststore.location", String = null, Any, Low, ReadOnly, public, Acts,
-        "A PEM file with the certificates to trust for that catalog; unset trusts those of the system.";
+        "A PEM file with the certificates to trust for the external Iceberg catalog; unset trusts the system's.";
 }

@@ -54,7 +54,7 @@ async fn watch_one(replicas: Arc<Replicas>, at: usize) {
                 replicas.dirs[at].data.note_room();
                 replicas.set_dir_unavailable(at, false);
                 // This broker may not know the new leaders yet, because the full disk may have blocked its metadata
-                // log. Give it one session timeout to catch up before the handover ends.
+                // log. For one more session timeout, keep assuming that other brokers may lead these partitions.
                 let arrived = env.sleep(Duration::from_millis(replicas.cluster.options.session_timeout_ms));
                 let dir = Arc::clone(&replicas.dirs[at].data);
                 replicas.cluster.tasks.spawn(async move {

@@ -6,7 +6,7 @@ use chronik_metadata::cluster::*;
 use chronik_metadata::records::FeatureRangeRecord;
 use chronik_types::ErrorCode;
 
-/// Returns a Chronik broker with an object store, and the topics `a` and `b` of two partitions.
+/// Returns a cluster with one Chronik broker, an object store, and the topics `a` and `b` of two partitions each.
 fn cluster() -> Cluster {
     let file = [("chronik.tier.url".to_owned(), "s3://bucket".to_owned())].into();
     let mut cluster = Cluster::of(0).with_options(ClusterOptions { file, ..options() });

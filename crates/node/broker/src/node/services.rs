@@ -78,8 +78,7 @@ impl Services {
             for service in all {
                 pending.append(Arc::clone(service).pending_deletions().await);
             }
-            // Collect the refused deletions last, so that they include every deletion that a service has just reported
-            // as requested.
+            // Collect the refused deletions last, because asking a service for its pending deletions can add to them.
             pending.append(replicas.refused_deletions());
             Ok(pending)
         });

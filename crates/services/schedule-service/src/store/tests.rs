@@ -124,7 +124,7 @@ struct World {
     limits: Limits,
     now: Millis,
     epochs: i16,
-    /// The number and the id of each pending record.
+    /// The number and the id of each pending record. The number is the record's value, by which the test knows it.
     model: SortedMap<Position, (u32, Option<u8>)>,
     positions: Vec<Position>,
     /// The numbers that have left the model for the outbox, and are not settled yet.
@@ -337,8 +337,8 @@ async fn run(actions: &[Action], memory: usize) {
     world.check().await;
 }
 
-/// Makes the records 0, 1 and 2 due, which have their numbers as ids. Cancels `ids` beyond the last stable offset, and
-/// returns what is delivered even so.
+/// Schedules the records 0, 1 and 2, each with its number as its id. Appends cancellations of `ids` beyond the last
+/// stable offset. Returns the numbers of the records that the store still takes for delivery once all three are due.
 async fn delivered_despite(ids: &[u8], is_transactional: bool, is_flushed: bool) -> Vec<u32> {
     let mut world = new_world(0).await;
     world.step(&Action::Produce(vec![(-1, Some(0)), (1, Some(1)), (2, Some(2))])).await;

@@ -81,8 +81,8 @@ impl Schema {
     }
 
     pub(crate) fn incompatibilities(&self, writer: &Schema, policy: Policy) -> Vec<Incompatibility> {
-        // Equal schemas are compatible without a comparison, so that even one that is too complex to compare can get
-        // new metadata.
+        // Equal schemas are compatible without a comparison. A client can therefore register the same schema again with
+        // other metadata, even if the schema is too complex to compare.
         if self.document == writer.document && self.dependencies == writer.dependencies {
             return Vec::new();
         }

@@ -15,7 +15,7 @@ use crate::node::SimNode;
 use crate::plan::Plan;
 use crate::world::World;
 
-/// The topic's settings, by seed, and whether its records are deleted by a request.
+/// The cases, of which the seed picks one: the topic's settings, and whether a client sends DeleteRecords.
 const STORIES: [(Configs, bool); 5] = [
     (&[("retention.ms", "1000")], false),
     (&[("retention.ms", "1000"), ("flush.messages", "1000000")], false),

@@ -15,7 +15,8 @@ pub fn framed<'a>(record: &Record<'a>, part: Part) -> Option<Framed<'a>> {
     Framed::of(part, record.key, record.value, record.headers.iter().map(|header| (header.key, header.value)))
 }
 
-/// Calls `each` with the partition and each committed record of a topic, or with the `last` records of each partition.
+/// Calls `each` for every committed record of a topic, with the record's partition. If `last` is set, reads only the
+/// last `last` offsets of each partition.
 ///
 /// # Errors
 /// The topic does not exist or cannot be read to its end, or `each` fails.

@@ -1,7 +1,7 @@
 //! The partitions of a topic, stored side by side in chunks that versions of the topic share.
 //!
-//! A change copies one chunk, and only if an older version still uses it. The indexes need not be dense: Kafka writes
-//! the partitions of a snapshot in the order of a hash table.
+//! A change copies one chunk, and only if an older version still uses it. The indexes may have gaps while a snapshot is
+//! being loaded, because Kafka writes a topic's partitions in hash table order.
 
 use std::fmt;
 use std::ops::RangeFrom;
