@@ -44,14 +44,14 @@ pub(super) fn load(boot: Boot) -> Result<Booted, LogError> {
     );
     let mut found = Found::default();
     let mut builder = ImageBuilder::new(ClusterState::default(), Offset::ZERO, LeaderEpoch(0));
-    let (latest, lost) = damage::latest_snapshot(&mut store)?;
+    let latest = damage::latest_snapshot(&boot, &mut store)?;
     let mut bootstrap = Vec::new();
     if let Some((id, mut content)) = latest {
         builder = snapshots::image_of(&content, id);
         bootstrap = std::mem::take(&mut content.bootstrap);
         found.note_snapshot(id, content);
     }
-    let (mut log, mut has_lost_log) = damage::open_log(&boot, &store, &found.state, lost)?;
+    let (mut log, mut has_lost_log) = damage::open_log(&boot, &store, &found.state)?;
     if let Some(snapshot) = found.state.snapshot {
         // A snapshot fetched from the leader may have superseded a log that holds uncommitted records.
         let is_older = log.latest_epoch().is_some_and(|latest| latest < snapshot.epoch);

@@ -13,7 +13,7 @@
 use std::path::PathBuf;
 
 use chronik_log::disk::{Mode, read_file};
-use chronik_log::{Context, Log, LogError, OnDamage, Open, Recovery};
+use chronik_log::{Bounds, Context, Log, LogError, OnDamage, Open, Recovery};
 use chronik_raft::{ControlRecord, LogState, SnapshotId, VoterSet};
 use chronik_records::batch::BatchIter;
 use chronik_types::permit::Permit;
@@ -21,41 +21,44 @@ use chronik_types::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 
 use super::batches::control_records;
 use super::inputs::Boot;
+use super::recovery;
 use super::snapshot_reader::Content;
 use super::store::Store;
 
 /// Marker file next to the metadata log: this voter lost acknowledged records and has not caught up yet.
 pub(super) const CATCHING_UP_MARKER: &str = "catching-up";
 
-/// Returns the latest intact snapshot, and the end offset of the newest damaged one (zero if none).
+/// Returns the latest intact snapshot. Before a damaged one is set aside, the log's recorded end is raised to its
+/// offset, so that this start and every later one notices if the log lacks what the snapshot covered.
 pub(super) fn latest_snapshot(
+    boot: &Boot,
     store: &mut Store,
-) -> Result<(Option<(SnapshotId, Content)>, Offset), LogError> {
-    let mut lost = Offset::ZERO;
+) -> Result<Option<(SnapshotId, Content)>, LogError> {
     while let Some((id, reader)) = store.load_latest()? {
         match reader.finish() {
-            Ok(content) => return Ok((Some((id, content)), lost)),
+            Ok(content) => return Ok(Some((id, content))),
             Err(damage) => {
                 tracing::error!(%damage, "a snapshot of the metadata is damaged: it is renamed to \
                     *.checkpoint.damaged and not used");
+                let known = known_bounds(boot);
+                let bounds = Bounds { end: known.end.max(id.offset), ..known };
+                boot.bounds.keep(TopicId::METADATA, PartitionIndex(0), bounds)?;
                 store.set_aside(id)?;
-                lost = lost.max(id.offset);
             }
         }
     }
-    Ok((None, lost))
+    Ok(None)
 }
 
-/// Opens and verifies the metadata log. Also returns whether this node must catch up before it votes. If a damaged
-/// snapshot ended at `lost`, the log must cover everything from the remaining snapshot up to that offset.
-pub(super) fn open_log(
-    boot: &Boot,
-    store: &Store,
-    found: &LogState,
-    lost: Offset,
-) -> Result<(Log, bool), LogError> {
-    let known = boot.bounds.get(TopicId::METADATA, PartitionIndex(0));
-    let known_durable = known.map_or(boot.recovery_point, |known| known.end).max(lost);
+/// Returns the offsets that the log is known to have had durably.
+fn known_bounds(boot: &Boot) -> Bounds {
+    let recorded = boot.bounds.get(TopicId::METADATA, PartitionIndex(0));
+    recorded.unwrap_or(Bounds { start: Offset::ZERO, end: boot.recovery_point })
+}
+
+/// Opens and verifies the metadata log. Also returns whether this node must catch up before it votes.
+pub(super) fn open_log(boot: &Boot, store: &Store, found: &LogState) -> Result<(Log, bool), LogError> {
+    let known_durable = known_bounds(boot).end;
     let covered = found.snapshot.map_or(Offset::ZERO, |id| id.offset);
     // A quorum recovery replaces the log with a snapshot far beyond its end, which makes the recorded end obsolete.
     let known_durable = if known_durable < covered { Offset::ZERO } else { known_durable };
@@ -85,6 +88,10 @@ pub(super) fn open_log(
     if boot.raft.can_vote {
         if voters(boot, found)?.iter().all(|voter| voter.key.id == boot.raft.node_id) {
             return Err(advise(damage, store));
+        }
+        // The other voter may have been removed by a record that the damage hides, so this may still be the only copy.
+        if let Some(kept) = recovery::keep_files(store.disk(), store.dir(), boot.now)? {
+            tracing::info!(path = %kept.display(), "kept a copy of the damaged metadata log");
         }
         store.make(CATCHING_UP_MARKER)?;
         tracing::error!(

@@ -268,3 +268,31 @@ fn a_controller_that_has_lost_its_snapshot_fetches_everything_again() {
         assert_eq!((raft.log.end, raft.has_lost_log), (Offset::ZERO, true));
     }
 }
+
+#[test]
+fn a_damaged_snapshot_without_a_log_is_not_forgotten_at_the_next_start() {
+    let disk = MemoryDisk::new(1);
+    let Booted { store, .. } = start(&disk, false, Offset::ZERO).unwrap();
+    let id = SnapshotId { offset: Offset(10), epoch: LeaderEpoch(2) };
+    let context = SnapshotContext { id, kraft_version: 1, voters: Some(voters(1)) };
+    store
+        .write_snapshot(id, snapshots::encode(&ClusterState::default(), &context, "".into(), NOW, NOW))
+        .unwrap();
+    disk.flip(&PathBuf::from(DIR).join("00000000000000000010-0000000002.checkpoint"), 70, 1);
+    for _ in 0..2 {
+        disk.crash();
+        assert!(start(&disk, false, Offset::ZERO).is_err());
+    }
+}
+
+#[test]
+fn a_controller_keeps_a_copy_of_the_damaged_log_that_it_truncates() {
+    let (disk, recovery_point) = written(10);
+    zero(&disk, position_of(&disk, 10));
+    let damaged = disk.content(Path::new(SEGMENT)).unwrap();
+    assert!(start(&disk, true, recovery_point).unwrap().raft.has_lost_log);
+    assert!(
+        disk.content(&PathBuf::from(DIR).join("before-recovery-5/00000000000000000000.log")).unwrap()
+            == damaged
+    );
+}

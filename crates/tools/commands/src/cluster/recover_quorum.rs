@@ -221,7 +221,8 @@ fn rejoin(
 ) -> Result<Option<PathBuf>> {
     ensure!(
         !other_controllers(config).is_empty(),
-        "this node is the only controller, so there is no quorum to rejoin"
+        "the configuration names no other controller, so there is no quorum to rejoin. If there are others, add them to \
+         controller.quorum.bootstrap.servers, and run this again"
     );
     if !arguments.execute {
         printer.line(
