@@ -82,6 +82,9 @@ def run_script(broker):
             found[name] = normalize(out, broker)
             if created := re.search(r"Created topic (\S+)\.", out):
                 broker.tools.shows(f"get-offsets --topic {created[1]}", ":0:0", without="Skip")
+            elif name == "broker value":
+                # Kafka applies the value to its topics a moment after it has answered.
+                broker.tools.shows(SCRIPT["a topic inherits both"], " retention.ms=88888888")
     broker.stop()
     return found
 

@@ -12,7 +12,8 @@ def performance(bootstrap, topic, *args, config=None):
     """Runs rdkafka_performance on partition 0."""
     settings = [word for key, value in (config or {}).items() for word in ("-X", f"{key}={value}")]
     command = [install.rdkafka_performance(), *args, *settings, "-b", bootstrap, "-t", topic, "-p", 0, "-q"]
-    return proc.run(command, timeout=600)
+    # No periodic statistics: the tool counts such an event in its queue as an unsent record, and then exits with 1.
+    return proc.run([*command, "-i", 3_600_000], timeout=600)
 
 
 def round_trip(bootstrap, topic, count, *args, config=None):
