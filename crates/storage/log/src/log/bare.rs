@@ -57,7 +57,7 @@ impl Log {
             return Ok(false);
         }
         self.begin_bare(open);
-        let is_intact = self.scan_batches(0, &*file, len, recovery)?.is_none();
+        let is_intact = self.scan_batches(0, &*file, len, open, recovery)?.is_none();
         if !open.clean {
             self.sync.defer();
         }
@@ -87,7 +87,7 @@ impl Log {
         self.checkpoint.summarized_end = 0;
         self.active().files = Arc::clone(buffer.segment());
         let len = buffer.len().context("get the size of", &self.dir)?;
-        let is_intact = self.scan_batches(0, &*buffer, len, recovery)?.is_none();
+        let is_intact = self.scan_batches(0, &*buffer, len, open, recovery)?.is_none();
         // Reading may have opened the file, which is not needed again until the buffer is flushed.
         buffer.segment().close();
         Ok(is_intact && self.finish_bare(open))

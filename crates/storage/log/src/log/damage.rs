@@ -339,6 +339,25 @@ mod tests {
         }
     }
 
+    /// A follower of a topic that is no longer compacted copies its leader's gaps, without ever compacting itself.
+    #[test]
+    fn a_gap_before_the_last_durable_batch_is_no_damage() {
+        for on_damage in [OnDamage::Refuse, OnDamage::Bridge] {
+            let disk = MemoryDisk::new(1);
+            let (mut log, _) = open(&disk, 0, on_damage).unwrap();
+            for offset in [0, 5] {
+                let mut batch = BatchBuilder::new(Compression::None).base_offset(Offset(offset));
+                batch.push(NewRecord { value: Some(b"x"), ..NewRecord::default() });
+                let fetched = chronik_records::batch::verify(batch.leader_epoch(LeaderEpoch(1)).build());
+                log.append_as_follower(&fetched.unwrap().unwrap(), Millis(0)).unwrap();
+            }
+            log.sync().unwrap();
+            drop(log);
+            let (log, recovery) = open(&disk, 6, on_damage).unwrap();
+            assert_eq!((all(&log), recovery.repairs), (vec![(0, 1, false), (5, 6, false)], Vec::new()));
+        }
+    }
+
     fn batch_len() -> usize {
         let content = written().content(&path(32)).unwrap();
         Batch::parse(&content).unwrap().as_bytes().len()

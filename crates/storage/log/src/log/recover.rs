@@ -171,7 +171,7 @@ impl Log {
         let from = segment.size;
         loop {
             let len = log.len().context("get the size of", &path)?;
-            let reason = self.scan_batches(at, &*log, len, recovery)?;
+            let reason = self.scan_batches(at, &*log, len, open, recovery)?;
             let size = u64::from(self.segments[at].size);
             if size == len {
                 break;
@@ -204,6 +204,7 @@ impl Log {
         at: usize,
         log: &dyn File,
         len: u64,
+        open: &Open,
         recovery: &mut Recovery,
     ) -> Result<Option<String>, LogError> {
         let interval = self.options.index_interval_bytes;
@@ -232,7 +233,7 @@ impl Log {
             let behind = position + header.size() as u32;
             let checked = check(header, segment.base(), self.end, latest).and_then(|()| {
                 if has_gap || rises {
-                    check_jump(header, has_gap, first_in(log, behind, file_end))
+                    check_jump(header, has_gap, first_in(log, behind, file_end), open.known_durable)
                 } else {
                     Ok(())
                 }
@@ -436,16 +437,23 @@ fn first_in(log: &dyn File, position: u32, end: u32) -> Option<(Offset, LeaderEp
 }
 
 /// Validates a jump in a batch's offset or epoch by comparing with the next batch, since the checksum covers neither
-/// field. The last batch may start a new epoch, but must not follow an offset gap: only compaction leaves gaps, and
-/// never before the last batch.
-fn check_jump(header: Header<'_>, is_gap: bool, behind: Option<(Offset, LeaderEpoch)>) -> Result<(), String> {
+/// field. The last batch may start a new epoch. It may follow an offset gap only if it ends at `known_durable`, which
+/// confirms its offset: a follower copies the gaps of a topic that was once compacted.
+fn check_jump(
+    header: Header<'_>,
+    is_gap: bool,
+    behind: Option<(Offset, LeaderEpoch)>,
+    known_durable: Offset,
+) -> Result<(), String> {
     let offset = header.base_offset();
     let epoch = header.leader_epoch();
     match behind {
         Some((next, _)) if is_gap && next < header.next_offset() => {
             Err(format!("a batch at offset {offset} before one at offset {next}"))
         }
-        None if is_gap => Err(format!("the last batch, at offset {offset}, follows a gap in the offsets")),
+        None if is_gap && header.next_offset() != known_durable => {
+            Err(format!("the last batch, at offset {offset}, follows a gap in the offsets"))
+        }
         Some((_, next)) if next.0 >= 0 && next < epoch => {
             Err(format!("a batch of epoch {epoch} before one of epoch {next}"))
         }
