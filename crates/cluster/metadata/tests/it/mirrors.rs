@@ -202,7 +202,7 @@ fn only_the_coordinator_completes_a_cutover() {
     assert_eq!(set(&mut cluster, MirrorState::Stopping, None), "");
     assert!(set(&mut cluster, MirrorState::Fencing, None).contains("to fencing."));
     assert!(set(&mut cluster, MirrorState::Fencing, Some(2)).contains("no longer the mirror coordinator"));
-    assert!(set(&mut cluster, MirrorState::Moved, Some(1)).contains("cannot be moved"));
+    assert!(set(&mut cluster, MirrorState::Moved, Some(1)).contains("to moved."));
     assert_eq!(set(&mut cluster, MirrorState::Fencing, Some(1)), "");
     assert_eq!(set(&mut cluster, MirrorState::Moved, Some(1)), "");
 }
