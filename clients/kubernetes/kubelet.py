@@ -177,13 +177,13 @@ class Pod(threading.Thread):
 
     def write_volumes(self):
         """Updates each volume at once, by the kubelet's `..data` link. Returns whether all objects exist."""
-        self.volumes = {}
+        volumes = {}
         for volume in self.spec.get("volumes", []):
-            folder = self.volumes[volume["name"]] = self.folder / volume["name"]
+            folder = volumes[volume["name"]] = self.folder / volume["name"]
             if claim := volume.get("persistentVolumeClaim"):
                 if not (claim := self.plane.find(self.namespace, f"persistentvolumeclaims/{claim['claimName']}")):
                     return False
-                folder = self.volumes[volume["name"]] = self.kubelet.folder / claim["metadata"]["uid"]
+                folder = volumes[volume["name"]] = self.kubelet.folder / claim["metadata"]["uid"]
                 folder.mkdir(exist_ok=True)
                 if claim["spec"].get("storageClassName"):
                     self.kubelet.provision(claim, folder)
@@ -200,6 +200,8 @@ class Pod(threading.Thread):
                 (folder / "..next").symlink_to(version.name)
                 (folder / "..next").replace(folder / "..data")
                 self.written[folder] = files
+        # Tests read this from their own thread, so it is replaced only when it is complete.
+        self.volumes = volumes
         return True
 
     def field(self, reference):
