@@ -10,6 +10,8 @@ from harness.brokers import REPLICATED, write_properties
 
 BROKER_PROPERTIES = {**REPLICATED, "transaction.abort.timed.out.transaction.cleanup.interval.ms": 1000}
 SECONDS_MAX = 300
+# What a task's trace says if the leading worker was down, or had only just started.
+LEADER_UNAVAILABLE = ("forward REST request", "worker is still starting up")
 
 
 def lines_connector(servers):
@@ -64,7 +66,7 @@ def restart_orphaned_tasks(worker, name):
     # The worker may be starting or rebalancing.
     with contextlib.suppress(OSError):
         for task in json.load(urllib.request.urlopen(f"{url}/status", timeout=5))["tasks"]:
-            if task["state"] == "FAILED" and "forward REST request" in task["trace"]:
+            if task["state"] == "FAILED" and any(words in task["trace"] for words in LEADER_UNAVAILABLE):
                 urllib.request.urlopen(urllib.request.Request(f"{url}/tasks/{task['id']}/restart", method="POST"),
                                        timeout=30)
                 print(f"task {task['id']} was restarted")

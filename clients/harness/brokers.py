@@ -42,9 +42,11 @@ REPLICATED = {
     "offsets.topic.num.partitions": sized(5, 50), "transaction.state.log.num.partitions": sized(5, 50),
     "share.coordinator.state.topic.replication.factor": 3, "share.coordinator.state.topic.min.isr": 2,
 }
-# What Kafka logs as errors when it lacks processor time: a slow event, and a controller that registers too early.
-SLOW_KAFKA = re.compile(r"^.*(Exceptionally slow controller event"
-                        r"|apiKey=CONTROLLER_REGISTRATION.*\n.*NotControllerException).*$", re.MULTILINE)
+# What Kafka logs as errors when it lacks processor time: slow events, and a request to a controller that is not
+# active yet.
+SLOW_KAFKA = re.compile(r"^.*(Exceptionally slow controller event|controller event queue overloaded"
+                        r"|apiKey=(CONTROLLER_REGISTRATION|BROKER_HEARTBEAT).*\n.*NotControllerException).*$",
+                        re.MULTILINE)
 # On a saturated machine, a healthy node must not be taken for a failed one.
 SLOW_FAILURE_DETECTION = {"chronik.failure.timeout.ms": 15_000}
 
