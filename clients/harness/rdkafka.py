@@ -47,6 +47,7 @@ def run_test(name, bootstrap, protocol="classic", config=None, subtests=""):
             "SUBTESTS": subtests, "RDKAFKA_TEST_CONF": file.name, "KAFKA_PATH": install.kafka_home(),
             "LD_LIBRARY_PATH": f"{folder.parent}/src:{folder.parent}/src-cpp"})
     if name in LOST_RACES and re.search(LOST_RACES[name], out):
+        print(f"{name} has lost a known race, and the rest of it did not run")
         return
     fatal = [line for line in out.splitlines() if "fatal" in line.lower()][:5]
     assert re.search(rf"{name} .*PASSED", out) and "FAILED" not in out, "\n".join([*fatal, out[-1500:]])
