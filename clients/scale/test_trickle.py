@@ -1,4 +1,8 @@
-"""A record that arrives alone costs three nodes only a few system calls on files and sockets."""
+"""A record that arrives alone costs three nodes only a few system calls on files and sockets.
+
+The counts depend on the rate of the records. Appends go to write buffers only at more than 20 a second, and the nodes'
+periodic work is counted too. Traced nodes on a loaded machine do not reach that rate, so the test runs alone.
+"""
 
 import collections
 import itertools
@@ -11,7 +15,7 @@ from harness import client, install, proc
 from harness.brokers import REPLICATED
 
 # Where ptrace is restricted, only root may attach to a process that is not its child.
-pytestmark = [pytest.mark.chronik_only, pytest.mark.root]
+pytestmark = [pytest.mark.chronik_only, pytest.mark.root, pytest.mark.long, pytest.mark.timed]
 
 # The calls of all three nodes for one record.
 FILE_READS_BELOW = 1
