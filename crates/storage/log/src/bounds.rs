@@ -233,7 +233,28 @@ impl LogBounds {
             return Ok(());
         }
         let write = |(topic, partition, bounds)| self.slots.lock().write(self, (topic, partition), bounds);
-        match logs.into_iter().try_for_each(write).context("write", &self.path).and_then(|()| self.sync()) {
+        self.sync_or_forget(logs.into_iter().try_for_each(write))
+    }
+
+    /// Makes the bounds that were last noted for `logs` durable, with one sync. On a full disk it discards all bounds,
+    /// like [`LogBounds::lower`].
+    ///
+    /// # Errors
+    /// The file of bounds cannot be written or synced. A full disk is not an error.
+    pub fn keep_noted_of(
+        &self,
+        logs: impl IntoIterator<Item = (TopicId, PartitionIndex)>,
+    ) -> Result<(), LogError> {
+        let write = |key| {
+            let mut slots = self.slots.lock();
+            slots.find(key).map_or(Ok(()), |(_, bounds)| slots.write(self, key, bounds))
+        };
+        self.sync_or_forget(logs.into_iter().try_for_each(write))
+    }
+
+    /// Syncs the slots that have been `written`. Discards all bounds if the disk was too full for the write or the sync.
+    fn sync_or_forget(&self, written: io::Result<()>) -> Result<(), LogError> {
+        match written.context("write", &self.path).and_then(|()| self.sync()) {
             Err(error) if error.is_disk_full() => {
                 let mut is_lossless = self.is_lossless.lock();
                 *is_lossless = false;

@@ -25,6 +25,26 @@ fn a_follower_says_that_records_are_deleted_when_that_is_on_its_disk() {
 }
 
 #[test]
+fn persisting_a_start_does_not_raise_the_bounds_of_a_truncation() {
+    let follower = fresh();
+    follow(&follower, 1);
+    follower.copy(LeaderEpoch(1), &copied(0, 1, &["a", "b"], 2), Millis(0)).unwrap();
+    follower.copy(LeaderEpoch(1), &copied(2, 1, &["c"], 2), Millis(0)).unwrap();
+    follower.make_durable(&at_once(), true);
+    let news = Fetched { from: Offset(3), log_start: Offset(1), ..nothing_new(2) };
+    follower.copy(LeaderEpoch(1), &news, Millis(0)).unwrap();
+    let recorded = || follower.dir().bounds.get(follower.topic_id, follower.name.partition).unwrap();
+
+    follower.prepare_start_over(LeaderEpoch(1), Offset(2)).unwrap();
+    persist_starts(std::slice::from_ref(&follower));
+    assert_eq!((recorded().end, follower.has_unsynced_start()), (Offset(2), true));
+
+    follower.cancel_truncation(LeaderEpoch(1));
+    persist_starts(std::slice::from_ref(&follower));
+    assert_eq!((recorded().start, follower.has_unsynced_start()), (Offset(1), false));
+}
+
+#[test]
 fn a_new_leader_begins_its_epoch_at_its_end() {
     let partition = fresh();
     follow(&partition, 1);
