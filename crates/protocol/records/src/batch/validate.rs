@@ -238,7 +238,8 @@ fn allowed_timestamps(options: &ValidateOptions) -> RangeInclusive<i64> {
     now.saturating_sub(options.timestamp_before_max_ms)..=now.saturating_add(options.timestamp_after_max_ms)
 }
 
-/// Checks every record, and returns the lowest and the highest timestamp.
+/// Checks every record, and returns the lowest and the highest timestamp. These are the records' own timestamps, since
+/// the topic decides the timestamp type of the stored batch.
 fn check_records(
     header: Header<'_>,
     plain: &mut dyn BufRead,
@@ -248,7 +249,6 @@ fn check_records(
     let needs_key = is_client && options.keys_required;
     let (earliest, latest) = allowed_timestamps(options).into_inner();
     let base = header.base_timestamp();
-    let common = (header.timestamp_type() == TimestampType::LogAppendTime).then(|| header.max_timestamp());
     let mut faults = RecordErrors::default();
     let mut newest = Millis::NONE;
     let mut oldest = Millis(i64::MAX);
@@ -259,7 +259,7 @@ fn check_records(
         #[inline(always)]
         |seen| {
             // Wrap on overflow, as Java does, so a bogus base timestamp does not panic.
-            let timestamp = common.unwrap_or(Millis(base.0.wrapping_add(seen.timestamp_delta)));
+            let timestamp = Millis(base.0.wrapping_add(seen.timestamp_delta));
             if needs_key && !seen.has_key {
                 faults.add(seen.index, || "the topic is compacted, so each record needs a key".to_owned());
             } else if !(earliest..=latest).contains(&timestamp.0) && timestamp != Millis::NONE {
@@ -662,6 +662,14 @@ mod tests {
         let validated = validate(bytes, &options()).unwrap();
         assert_eq!(validated.header().timestamp_type(), TimestampType::CreateTime);
         Batch::parse(&validated.to_bytes()).unwrap().verify_crc().unwrap();
+    }
+
+    #[test]
+    fn the_max_timestamp_is_that_of_the_stored_records() {
+        for attributes in [0, 8] {
+            let bytes = forged(&[(21, &[0, attributes]), (35, &(NOW + 1).to_be_bytes())]);
+            assert_eq!(validate(bytes, &options()).unwrap().header().max_timestamp(), Millis(NOW));
+        }
     }
 
     #[test]
