@@ -23,21 +23,26 @@ pub(super) fn compress(plain: &mut Pieces<'_>, level: u32, out: &mut Vec<u8>) {
 /// bound.
 pub(super) fn decompressed_len_bound(body: &[u8]) -> usize {
     let possible = body.len().saturating_mul(RATIO_MAX);
-    let is_single = !body.windows(4).skip(1).any(|start| matches!(start, [0x1f, 0x8b, 8, ..0x20]));
+    let starts_member = |at: usize| at > 0 && matches!(body[at..], [0x1f, 0x8b, 8, ..0x20, ..]);
+    let is_single = !memchr::memchr_iter(0x1f, body).any(starts_member);
     match body.last_chunk::<4>() {
-        Some(size) if is_single => u32::from_le_bytes(*size) as usize,
+        Some(size) if is_single => possible.min(u32::from_le_bytes(*size) as usize),
         _ => possible,
     }
 }
 
 pub(super) fn decompress(body: &[u8], bytes_max: usize) -> Result<Vec<u8>, Fault> {
-    let likely = body.len().saturating_mul(4).min(bytes_max);
-    let mut plain = Vec::with_capacity(likely);
+    // Callers reserve memory by this bound, so it must also hold for an invalid body.
+    let bound = decompressed_len_bound(body);
+    let limit = bytes_max.min(bound);
+    let mut plain = Vec::with_capacity(body.len().saturating_mul(4).min(limit));
     // One byte more than allowed distinguishes "full" from "too large".
-    let limit = bytes_max.saturating_add(1).min(body.len().saturating_mul(RATIO_MAX));
     MultiGzDecoder::new(body)
-        .take(limit as u64)
+        .take((limit as u64).saturating_add(1))
         .read_to_end(&mut plain)
         .map_err(|_| Fault::Malformed("damaged stream"))?;
+    if plain.len() > bound {
+        return Err(Fault::Malformed("it is longer than its trailer says"));
+    }
     if plain.len() > bytes_max { Err(Fault::TooLarge) } else { Ok(plain) }
 }

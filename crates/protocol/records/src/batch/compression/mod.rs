@@ -310,6 +310,16 @@ mod tests {
     }
 
     #[test]
+    fn gzip_is_not_decompressed_beyond_its_bound() {
+        let mut body = compressed(Codec::Gzip, &[0; 2000]);
+        *body.last_chunk_mut().unwrap() = 10u32.to_le_bytes();
+        assert_eq!(decompressed_bound(Codec::Gzip, &body, 1000), 10);
+        // A decoder that went on would reach the limit before it saw the wrong size.
+        let result = decompress_body(Codec::Gzip, &body, 1000);
+        assert!(matches!(result, Err(BatchError::Compression { .. })), "{result:?}");
+    }
+
+    #[test]
     fn a_piece_at_a_time_is_the_same() {
         for codec in CODECS {
             for plain in samples() {
