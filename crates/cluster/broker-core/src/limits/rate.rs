@@ -84,17 +84,19 @@ fn forget(samples: &mut VecDeque<(Duration, f64)>, windows: QuotaWindows, now: D
     }
 }
 
-/// A token bucket: the tokens left, and when it was last refilled.
+/// A token bucket: the tokens left, and when and at which rate it was last refilled.
 #[derive(Clone, Copy, Debug)]
 pub struct Tokens {
     left: f64,
     counted: Duration,
+    /// Tokens per second.
+    rate: f64,
 }
 
 impl Tokens {
     /// Returns a full bucket.
     pub fn full(rate: f64, windows: QuotaWindows, now: Duration) -> Tokens {
-        Tokens { left: most(rate, windows), counted: now }
+        Tokens { left: most(rate, windows), counted: now, rate }
     }
 
     /// Adds the tokens accrued since the last refill.
@@ -102,12 +104,14 @@ impl Tokens {
         let since = now.saturating_sub(self.counted).as_secs_f64();
         self.left = (self.left + since * rate).min(most(rate, windows));
         self.counted = now;
+        self.rate = rate;
     }
 
-    /// Whether the bucket has been idle long enough to be full again.
+    /// Whether a refill at `now` would fill the bucket.
     pub fn are_full(&self, windows: QuotaWindows, now: Duration) -> bool {
-        // The idle time is only enough to refill an empty bucket, so a bucket in debt never counts as full.
-        self.left >= 0.0 && now.saturating_sub(self.counted) >= windows.length.saturating_mul(windows.count)
+        let mut refilled = *self;
+        refilled.refill(self.rate, windows, now);
+        refilled.left >= most(self.rate, windows)
     }
 
     /// Takes `amount` tokens; the balance may go negative.
@@ -116,8 +120,9 @@ impl Tokens {
     }
 
     /// Returns the time until the balance is back to zero, or `None` if it is not negative.
-    pub fn debt_duration(&self, rate: f64) -> Option<Duration> {
-        (self.left < 0.0).then(|| Duration::try_from_secs_f64(-self.left / rate).unwrap_or(Duration::MAX))
+    pub fn debt_duration(&self) -> Option<Duration> {
+        (self.left < 0.0)
+            .then(|| Duration::try_from_secs_f64(-self.left / self.rate).unwrap_or(Duration::MAX))
     }
 }
 
@@ -157,12 +162,13 @@ mod tests {
     fn tokens_are_saved_up_and_may_be_owed() {
         let mut tokens = Tokens::full(2.0, WINDOWS, at(0));
         tokens.take(22.0);
-        assert_eq!(tokens.debt_duration(2.0), None);
+        assert_eq!(tokens.debt_duration(), None);
         tokens.take(4.0);
-        assert_eq!(tokens.debt_duration(2.0), Some(at(2000)));
+        assert_eq!(tokens.debt_duration(), Some(at(2000)));
         tokens.refill(2.0, WINDOWS, at(3000));
-        assert_eq!(tokens.debt_duration(2.0), None);
+        assert_eq!(tokens.debt_duration(), None);
         tokens.take(2.5);
-        assert_eq!(tokens.debt_duration(2.0), Some(at(250)));
+        assert_eq!(tokens.debt_duration(), Some(at(250)));
+        assert!(!tokens.are_full(WINDOWS, at(14_000)) && tokens.are_full(WINDOWS, at(14_250)));
     }
 }

@@ -134,7 +134,7 @@ impl RequestContext {
         known.forget(|tokens| tokens.are_full(windows, now));
         let tokens = known.all.entry(sharers).or_insert_with(|| Tokens::full(rate, windows, now));
         tokens.refill(rate, windows, now);
-        let owed = tokens.debt_duration(rate);
+        let owed = tokens.debt_duration();
         let result = match owed {
             Some(_) if self.header.version >= refused_from => Err(CommandError::new(
                 ErrorCode::ThrottlingQuotaExceeded,
@@ -146,7 +146,7 @@ impl RequestContext {
             }
         };
         let is_throttled = result.is_err() || self.header.version < refused_from;
-        if is_throttled && let Some(time) = tokens.debt_duration(rate) {
+        if is_throttled && let Some(time) = tokens.debt_duration() {
             self.throttle.throttle_for(time);
         }
         result
