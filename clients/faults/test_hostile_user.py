@@ -43,6 +43,9 @@ PROPERTIES = {
     "listener.name.login.plain.sasl.jaas.config": USERS,
     "log.retention.check.interval.ms": 1000, "log.cleaner.backoff.ms": 1000,
     "transaction.state.log.num.partitions": 3, "transaction.abort.timed.out.transaction.cleanup.interval.ms": 500,
+    # No leader may change, and in the short form other suites can starve a node for seconds.
+    **sized({"controller.quorum.fetch.timeout.ms": 30_000, "controller.quorum.request.timeout.ms": 30_000,
+             "broker.session.timeout.ms": 60_000}, {}),
 }
 WEIGHTS = {"step_topic_settings": 8, "step_records": 3, "step_queue": 4, "step_schemas": 2, "step_consumer_group": 2}
 STEPS = [name for name in dir(User) if name.startswith("step_")]

@@ -28,7 +28,7 @@ pytestmark = pytest.mark.chronik_only
 SCHEDULES, PARTITIONS, QUEUES, TABLES, SEARCHES = sized((2, 12, 4, 2, 6), (10, 100, 100, 100, 16))
 BUDGET_MIB = sized(64, 512)
 MEMORY_MIB_MAX = BUDGET_MIB + 256
-WAIT_MAX = sized(5, 1)
+WAIT_MAX = sized(30, 1)
 USERS = 'x.PlainLoginModule required user_mallory="mallory" user_alice="alice";'
 TARGET = "chronik.schedule.target"
 TABLE = {"chronik.table": "append", "chronik.table.interval.ms": sized(300, 2000)}

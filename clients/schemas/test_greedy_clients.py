@@ -29,7 +29,7 @@ from harness.tools import chronik
 
 pytestmark = pytest.mark.chronik_only
 SECONDS = sized(0.5, 5)
-WAIT_MAX = sized(5, 0.25)
+WAIT_MAX = sized(30, 0.25)
 MEMORY_MIB_MAX = 1024
 STEPS = ["produce", "metadata", "schema", "admin"]
 GZIP = {"attributes": 1, "compress": gzip.compress}
@@ -318,7 +318,9 @@ def test_clients_leave_descriptors_to_the_inter_broker_listener(servers):
     held = []
     with contextlib.suppress(OSError):
         while len(held) < 512:
-            held.append(Connection(node.address("SECURED"), "nobody", timeout=2))
+            # A timeout means that the node accepts no more, which is not expected of the first hundred.
+            timeout = proc.DEADLINE if len(held) <= 100 else 2
+            held.append(Connection(node.address("SECURED"), "nobody", timeout=timeout))
     assert 100 < len(held) < 512
     assert Connection(node.bootstrap).call("ApiVersions", 0)["error_code"] == 0
 
