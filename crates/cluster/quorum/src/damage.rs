@@ -89,14 +89,7 @@ pub(super) fn open_log(boot: &Boot, store: &Store, found: &LogState) -> Result<(
         if voters(boot, found)?.iter().all(|voter| voter.key.id == boot.raft.node_id) {
             return Err(advise(damage, store));
         }
-        // The other voter may have been removed by a record that the damage hides, so this may still be the only copy.
-        if let Some(kept) = recovery::keep_files(store.disk(), store.dir(), boot.now)? {
-            tracing::info!(path = %kept.display(), "kept a copy of the damaged metadata log");
-        }
-        store.make(CATCHING_UP_MARKER)?;
-        tracing::error!(
-            "this node does not vote until it has fetched what is committed from the other controllers"
-        );
+        prepare_truncation(boot, store)?;
     }
     open.on_damage = OnDamage::Truncate;
     let (mut log, recovery) = Log::open(&boot.files, open)?;
@@ -105,6 +98,26 @@ pub(super) fn open_log(boot: &Boot, store: &Store, found: &LogState) -> Result<(
         log.truncate_fully_and_start_at(covered, boot.now, &Permit::for_own_log())?;
     }
     Ok((log, boot.raft.can_vote))
+}
+
+/// Keeps a copy of a controller's damaged log, and marks the node as catching up. The log may be the only copy,
+/// since the damage may hide that the other voters were removed.
+fn prepare_truncation(boot: &Boot, store: &Store) -> Result<(), LogError> {
+    match recovery::keep_files(store.disk(), store.dir(), boot.now) {
+        Ok(Some(kept)) => tracing::info!(path = %kept.display(), "kept a copy of the damaged metadata log"),
+        Ok(None) => {}
+        Err(error) if error.is_disk_full() => {
+            let reason = "the disk has no room to keep a copy before the log is truncated. Free some space, and \
+                start the node again";
+            return Err(LogError::Corrupt { path: store.dir().to_path_buf(), reason: reason.to_owned() });
+        }
+        Err(error) => return Err(error),
+    }
+    store.make(CATCHING_UP_MARKER)?;
+    tracing::error!(
+        "this node does not vote until it has fetched what is committed from the other controllers"
+    );
+    Ok(())
 }
 
 /// Opens the log without verifying what `snapshot` covers. Returns `None` if the whole log has to be verified.
@@ -147,7 +160,7 @@ pub(super) fn truncate_unknown_epoch(
         "the metadata log is damaged: it has a record with an epoch above the latest one that this node knows"
     );
     if boot.raft.can_vote {
-        store.make(CATCHING_UP_MARKER)?;
+        prepare_truncation(boot, store)?;
     }
     log.truncate_to(last.start_offset, boot.now, &Permit::for_own_log())?;
     found.epochs.pop();

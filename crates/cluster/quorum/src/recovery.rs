@@ -173,8 +173,8 @@ impl MetadataCopy {
     }
 
     /// Returns the id of the snapshot with which this copy would be recovered in the metadata folder `dir`, and the
-    /// margins by which the recovery skips ahead. The id is also ahead of the folder's own snapshots, which may come
-    /// from an earlier recovery.
+    /// margins by which the recovery skips ahead. The id is also ahead of the folder's own snapshots and of the
+    /// log's recorded end, which may come from an earlier recovery.
     ///
     /// # Errors
     /// The folder cannot be listed; `Unsupported` if no epochs are left, or no node could start with this metadata.
@@ -194,7 +194,8 @@ impl MetadataCopy {
         let epoch =
             epoch.ok_or_else(|| unsupported(format!("epoch {latest} is too high for another recovery")))?;
         let margins = Margins::times(epoch.0 / RECOVERY_EPOCHS - self.end.epoch.0 / RECOVERY_EPOCHS);
-        let end = own.iter().map(|id| id.offset).fold(self.end.offset, Offset::max);
+        let recorded = bounds.get(TopicId::METADATA, PartitionIndex(0)).map(|bounds| bounds.end);
+        let end = own.iter().map(|id| id.offset).chain(recorded).fold(self.end.offset, Offset::max);
         Ok((SnapshotId { offset: end.plus(margins.offsets), epoch }, margins))
     }
 

@@ -296,3 +296,28 @@ fn a_controller_keeps_a_copy_of_the_damaged_log_that_it_truncates() {
             == damaged
     );
 }
+
+#[test]
+fn a_controller_keeps_a_copy_of_a_log_whose_last_epoch_is_damaged() {
+    let (disk, recovery_point) = written(10);
+    let store = start(&disk, false, recovery_point).unwrap().store;
+    let state = chronik_raft::QuorumState { epoch: LeaderEpoch(3), leader: None, voted: None };
+    store.write_quorum_state(&state, &state.to_json(1, &voters(3))).unwrap();
+    disk.flip(Path::new(SEGMENT), position_of(&disk, 11) + 14, 0);
+    let damaged = disk.content(Path::new(SEGMENT)).unwrap();
+    assert!(start(&disk, false, recovery_point).unwrap().raft.has_lost_log);
+    let kept = disk.content(&PathBuf::from(DIR).join("before-recovery-5/00000000000000000000.log"));
+    assert!(kept.unwrap() == damaged);
+}
+
+#[test]
+fn a_recovery_goes_beyond_the_recorded_end_of_the_log() {
+    let (disk, _) = written(10);
+    let bounds = LogBounds::open(&(Arc::new(disk.clone()) as Arc<dyn Disk>), Path::new("/d"));
+    // As after the snapshot of an earlier recovery was found damaged.
+    let recorded = chronik_log::Bounds { start: Offset::ZERO, end: Offset(1 << 40) };
+    bounds.keep(chronik_types::TopicId::METADATA, chronik_types::PartitionIndex(0), recorded).unwrap();
+    let folder = (&disk as &dyn Disk, Path::new(DIR), &*bounds);
+    crate::recovery::MetadataCopy::default().recover(folder, Some(voters(1)), [].into(), NOW).unwrap();
+    assert!(start(&disk, false, Offset::ZERO).unwrap().raft.log.end > recorded.end);
+}
