@@ -439,17 +439,14 @@ impl<'a> HeaderMut<'a> {
         self.put(CRC_AT, crc.to_be_bytes());
     }
 
-    /// Restores the fields that the CRC does not cover (base offset, length, magic) for a batch of `size` bytes. A
-    /// leader epoch outside `epochs` becomes the first of that range. Returns `None` if `size` does not fit the length
-    /// field.
+    /// Restores the length and the magic, which the CRC does not cover, for a batch of `size` bytes. A leader epoch
+    /// outside `epochs` becomes the first of that range. Returns `None` if `size` does not fit the length field.
     pub(super) fn restore_unchecked_fields(
         &mut self,
-        base_offset: Offset,
         epochs: &RangeInclusive<LeaderEpoch>,
         size: usize,
     ) -> Option<()> {
         let length = i32::try_from(size.checked_sub(LENGTH_PREFIX_LEN)?).ok()?;
-        self.set_base_offset(base_offset);
         self.put(LENGTH_AT, length.to_be_bytes());
         self.put(MAGIC_AT, MAGIC.to_be_bytes());
         if !epochs.contains(&self.view().leader_epoch()) {

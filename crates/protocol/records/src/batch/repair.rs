@@ -4,18 +4,18 @@
 //! single flipped bit in the checksummed part is located with the checksum itself: CRC-32C is linear, and each bit of a
 //! batch changes it differently.
 
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 
 use chronik_types::{LeaderEpoch, Offset};
 
 use super::crc::{crc32c, single_bit};
-use super::header::{ATTRIBUTES_AT, HEADER_LEN, HeaderMut};
+use super::header::{ATTRIBUTES_AT, HEADER_LEN, Header, HeaderMut};
 
 /// The constraints that the neighboring batches put on a damaged batch.
 #[derive(Clone, Debug)]
 pub struct Place {
-    /// The next offset after the previous batch.
-    pub base_offset: Offset,
+    /// The offsets between the previous batch and the following one.
+    pub offsets: Range<Offset>,
     /// The range from the previous batch's epoch to the following batch's epoch.
     pub epochs: RangeInclusive<LeaderEpoch>,
 }
@@ -25,8 +25,28 @@ pub struct Place {
 pub fn repair(bytes: &mut [u8], place: &Place) -> Option<String> {
     let size = bytes.len();
     let mut header = HeaderMut::trusted(bytes.first_chunk_mut::<HEADER_LEN>()?);
-    header.restore_unchecked_fields(place.base_offset, &place.epochs, size)?;
-    let stored = header.view().crc();
+    header.restore_unchecked_fields(&place.epochs, size)?;
+    let crc = header.view().crc();
+    let what = repair_checked_part(bytes, crc)?;
+    let mut header = HeaderMut::trusted(bytes.first_chunk_mut::<HEADER_LEN>()?);
+    header.set_base_offset(original_offset(header.view(), &place.offsets));
+    Some(what)
+}
+
+/// Returns the likeliest base offset of a batch within `offsets`: the stored one, or one that differs from it in a
+/// single bit, or else the first. There is more than one choice only next to a gap that compaction has left.
+fn original_offset(header: Header<'_>, offsets: &Range<Offset>) -> Offset {
+    let possible = offsets.start..offsets.end.plus(-i64::from(header.last_offset_delta()));
+    let stored = header.base_offset();
+    if possible.contains(&stored) {
+        return stored;
+    }
+    let flipped = (0..i64::BITS).map(|bit| Offset(stored.0 ^ (1 << bit)));
+    flipped.filter(|offset| possible.contains(offset)).max().unwrap_or(offsets.start)
+}
+
+/// Makes the batch agree with its `stored` checksum, if at most one bit of either has flipped.
+fn repair_checked_part(bytes: &mut [u8], stored: u32) -> Option<String> {
     let computed = crc32c(&bytes[ATTRIBUTES_AT..]);
     if stored == computed {
         return Some("the header had another offset, length, epoch or format".to_owned());
@@ -58,7 +78,7 @@ mod tests {
     }
 
     fn place() -> Place {
-        Place { base_offset: Offset(40), epochs: LeaderEpoch(5)..=LeaderEpoch(5) }
+        Place { offsets: Offset(40)..Offset(43), epochs: LeaderEpoch(5)..=LeaderEpoch(5) }
     }
 
     proptest! {

@@ -54,6 +54,8 @@ impl Log {
         let segment = &self.segments[at];
         let path = segment.files.path(Kind::Log);
         let position = segment.size;
+        let start = self.end.max(segment.base());
+        let behind = self.offset_behind(at, open);
         let damaged = || LogError::Damaged {
             path: path.clone(),
             position: u64::from(position),
@@ -75,17 +77,18 @@ impl Log {
         let latest = self.epochs.latest().unwrap_or(LeaderEpoch(0));
         let epochs = latest..=next.as_ref().map_or(LeaderEpoch(i32::MAX), |next| next.epoch.max(latest));
         let mut whole = bytes.clone();
-        let place = Place { base_offset: self.end, epochs };
         let until = next.as_ref().map(|next| next.base_offset);
+        let place = Place { offsets: start..until.unwrap_or(behind), epochs };
         let what = match repair(&mut whole, &place) {
-            Some(what) if fits(&whole, until) => Some(what),
+            // A repair that changes nothing would be tried again and again.
+            Some(what) if whole != bytes && fits(&whole, until) => Some(what),
             _ => None,
         };
         let mut repairs = Repairs {
             path: path.clone(),
             position: u64::from(position),
-            offset: self.end,
-            until: self.end,
+            offset: start,
+            until: start,
             what: what.clone().unwrap_or_default(),
             is_lost: what.is_none(),
         };
@@ -94,9 +97,6 @@ impl Log {
         } else if open.on_damage == OnDamage::Repair {
             return Err(damaged());
         } else {
-            // If no intact batch follows in this segment, the filler reaches to the next segment or, after the last
-            // segment, to the known durable offset.
-            let behind = self.segments.get(at + 1).map_or(open.known_durable, |next| next.base());
             while let Some(near) = next.take_if(|_| bytes.len() < FILLER_MIN) {
                 // The damage is smaller than any filler, so the intact batch after it is replaced too.
                 next = find_next_intact(&*log, near.position, len, self.end).context("read", &path)?;
@@ -106,7 +106,7 @@ impl Log {
             }
             repairs.until = next.as_ref().map_or(behind, |next| next.base_offset);
             let size = next.is_some().then_some(bytes.len());
-            whole = filler(self.end, repairs.until, latest, size).ok_or_else(damaged)?.to_vec();
+            whole = filler(start, repairs.until, latest, size).ok_or_else(damaged)?.to_vec();
             self.keep_damaged(&bytes)?;
             reason.clone_into(&mut repairs.what);
         }
@@ -244,11 +244,24 @@ mod tests {
 
     const DIR: &str = "/d/t-0";
 
+    fn options() -> LogOptions {
+        LogOptions { segment_bytes: 1000, ..LogOptions::default() }
+    }
+
     fn open(disk: &MemoryDisk, known_durable: i64, on_damage: OnDamage) -> Result<(Log, Recovery), LogError> {
+        open_with(disk, options(), known_durable, on_damage)
+    }
+
+    fn open_with(
+        disk: &MemoryDisk,
+        options: LogOptions,
+        known_durable: i64,
+        on_damage: OnDamage,
+    ) -> Result<(Log, Recovery), LogError> {
         let open = Open {
             dir: DIR.into(),
             topic_id: TopicId(Uuid::from_u128(3)),
-            options: Arc::new(LogOptions { segment_bytes: 1000, ..LogOptions::default() }),
+            options: Arc::new(options),
             start_offset: Offset::ZERO,
             recovery_point: Offset::ZERO,
             cleaned_to: None,
@@ -339,23 +352,78 @@ mod tests {
         }
     }
 
-    /// A follower of a topic that is no longer compacted copies its leader's gaps, without ever compacting itself.
-    #[test]
-    fn a_gap_before_the_last_durable_batch_is_no_damage() {
-        for on_damage in [OnDamage::Refuse, OnDamage::Bridge] {
-            let disk = MemoryDisk::new(1);
-            let (mut log, _) = open(&disk, 0, on_damage).unwrap();
-            for offset in [0, 5] {
-                let mut batch = BatchBuilder::new(Compression::None).base_offset(Offset(offset));
-                batch.push(NewRecord { value: Some(b"x"), ..NewRecord::default() });
-                let fetched = chronik_records::batch::verify(batch.leader_epoch(LeaderEpoch(1)).build());
-                log.append_as_follower(&fetched.unwrap().unwrap(), Millis(0)).unwrap();
-            }
-            log.sync().unwrap();
-            drop(log);
-            let (log, recovery) = open(&disk, 6, on_damage).unwrap();
-            assert_eq!((all(&log), recovery.repairs), (vec![(0, 1, false), (5, 6, false)], Vec::new()));
+    /// Returns the disk of a follower that has copied one record at each of `offsets`, with three in each segment. Any
+    /// log may have gaps: its topic may have been compacted before this replica existed.
+    fn with_gaps(offsets: &[i64]) -> MemoryDisk {
+        let disk = MemoryDisk::new(1);
+        let (mut log, _) = open(&disk, 0, OnDamage::Refuse).unwrap();
+        for &offset in offsets {
+            let mut batch = BatchBuilder::new(Compression::None).base_offset(Offset(offset));
+            batch.push(NewRecord { value: Some(&[7; 200]), ..NewRecord::default() });
+            let fetched = chronik_records::batch::verify(batch.leader_epoch(LeaderEpoch(1)).build());
+            log.append_as_follower(&fetched.unwrap().unwrap(), Millis(0)).unwrap();
         }
+        log.sync().unwrap();
+        disk
+    }
+
+    /// The offsets of all logs of five records in which each record follows a gap of none or two offsets.
+    fn all_gaps() -> impl Iterator<Item = Vec<i64>> {
+        (0..32_i64).map(|gaps| (0..5).map(|at| at + 2 * i64::from((gaps % (2 << at)).count_ones())).collect())
+    }
+
+    fn record_offsets(log: &Log) -> Vec<i64> {
+        all(log).into_iter().filter(|(_, _, is_filler)| !is_filler).map(|(offset, ..)| offset).collect()
+    }
+
+    #[test]
+    fn a_gap_is_no_damage_whatever_is_known_to_be_durable() {
+        for offsets in all_gaps() {
+            for known_durable in offsets.iter().map(|offset| offset + 1).chain([0]) {
+                let (log, _) = open(&with_gaps(&offsets), known_durable, OnDamage::Refuse).unwrap();
+                assert_eq!(record_offsets(&log), offsets, "{known_durable}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_flipped_bit_loses_no_record_of_a_log_with_gaps() {
+        // Bits of the offset, the sign of the epoch, and a bit of the record.
+        let bits = [(0, 7), (3, 0), (6, 0), (7, 0), (7, 1), (7, 2), (7, 3), (12, 7), (100, 0)];
+        for (offsets, compact) in all_gaps().flat_map(|offsets| [(offsets.clone(), false), (offsets, true)]) {
+            for (batch, (byte, bit)) in (0..5).flat_map(|batch| bits.map(|bit| (batch, bit))) {
+                let disk = with_gaps(&offsets);
+                let segment = path(if batch < 3 { 0 } else { offsets[2] + 1 });
+                let size = disk.content(&path(0)).unwrap().len() / 3;
+                let intact = disk.content(&segment).unwrap();
+                disk.flip(&segment, batch % 3 * size + byte, bit);
+                let options = LogOptions { compact, ..options() };
+                let (log, _) = open_with(&disk, options, offsets[4] + 1, OnDamage::Bridge).unwrap();
+                let found = record_offsets(&log);
+                let case = format!("{offsets:?} {batch} {byte}.{bit} {compact}");
+                assert_eq!((found.len(), log.end_offset()), (5, Offset(offsets[4] + 1)), "{case}");
+                // Nothing tells where a batch was within its gap.
+                let may_move = byte == 7 && offsets[4] > 4;
+                assert!(
+                    found == offsets || may_move && found.is_sorted_by(|a, b| a < b),
+                    "{case}: {found:?}"
+                );
+                assert_eq!(log.epochs.latest(), Some(LeaderEpoch(1)), "{case}");
+                // A damaged epoch becomes that of the batch before.
+                assert!(byte != 12 || batch == 0 || disk.content(&segment).unwrap() == intact, "{case}");
+            }
+        }
+    }
+
+    /// Kafka's cleaner leaves gaps between segments.
+    #[test]
+    fn damage_at_the_start_of_a_segment_is_bridged_from_there() {
+        let disk = with_gaps(&[0, 1, 2, 5, 6]);
+        disk.rename(&path(3), &path(5)).unwrap();
+        disk.open(&path(5), Mode::Write).unwrap().write_all_at(&mut [IoSlice::new(&[0; 100])], 0).unwrap();
+        let (log, _) =
+            open_with(&disk, LogOptions { compact: true, ..options() }, 7, OnDamage::Bridge).unwrap();
+        assert_eq!(record_offsets(&log), [0, 1, 2, 6]);
     }
 
     fn batch_len() -> usize {

@@ -197,6 +197,11 @@ impl Log {
         Ok(from)
     }
 
+    /// Returns the offset that follows segment `at`: the start of the next segment, or else the known durable offset.
+    pub(super) fn offset_behind(&self, at: usize, open: &Open) -> Offset {
+        self.segments.get(at + 1).map_or(open.known_durable, |next| next.base())
+    }
+
     /// Verifies and applies the batches of segment `at` from its current size on. Returns the reason if it stopped
     /// before the end of the file.
     pub(super) fn scan_batches(
@@ -208,7 +213,7 @@ impl Log {
         recovery: &mut Recovery,
     ) -> Result<Option<String>, LogError> {
         let interval = self.options.index_interval_bytes;
-        let is_dense = !self.options.compact && self.rare.cleaned_to.is_none();
+        let behind_segment = self.offset_behind(at, open);
         let segment = &mut self.segments[at];
         let path = segment.files.path(Kind::Log);
         let file_end = len.min(i32::MAX as u64) as u32;
@@ -226,18 +231,24 @@ impl Log {
             let header = entry.describe().within(segment.base());
             let header = header.view();
             let latest = self.epochs.latest();
+            let start = self.end.max(segment.base());
             // An old wrapper message whose content cannot be read has no known first offset.
             let has_base = header.magic() == MAGIC || header.record_count() > 0;
-            let has_gap = is_dense && has_base && header.base_offset() > self.end.max(segment.base());
+            let has_gap = has_base && header.base_offset() > start;
             let rises = header.leader_epoch() > latest.unwrap_or(LeaderEpoch::NONE);
             let behind = position + header.size() as u32;
-            let checked = check(header, segment.base(), self.end, latest).and_then(|()| {
-                if has_gap || rises {
-                    check_jump(header, has_gap, first_in(log, behind, file_end), open.known_durable)
-                } else {
-                    Ok(())
-                }
-            });
+            let next = if has_gap || rises { first_in(log, behind, file_end) } else { None };
+            let mut checked = check(header, start, latest);
+            if has_gap && self.topic_id == TopicId::METADATA {
+                // The metadata log is never compacted.
+                checked = Err(misplaced(header, start));
+            } else if has_gap {
+                checked =
+                    checked.and(check_gap(header, start, next.map_or(behind_segment, |(offset, _)| offset)));
+            }
+            if rises && let Some((_, epoch)) = next {
+                checked = checked.and(check_rise(header, epoch));
+            }
             if let Err(reason) = checked {
                 return Ok(Some(reason));
             }
@@ -416,18 +427,21 @@ fn headers_up_to(
     (next == offsets.end).then_some(headers)
 }
 
-/// Checks that a batch's offset and epoch can follow the log so far.
-fn check(header: Header<'_>, base: Offset, end: Offset, epoch: Option<LeaderEpoch>) -> Result<(), String> {
-    if let Some(latest) = epoch.filter(|latest| (LeaderEpoch(0)..*latest).contains(&header.leader_epoch())) {
-        return Err(format!(
-            "a batch of epoch {} follows one of the later epoch {latest}",
-            header.leader_epoch()
-        ));
+/// Checks that a batch's offset and epoch can follow a log that ends at `end`. The checksum covers neither field.
+fn check(header: Header<'_>, end: Offset, latest: Option<LeaderEpoch>) -> Result<(), String> {
+    let epoch = header.leader_epoch();
+    let latest = latest.unwrap_or(LeaderEpoch(0));
+    if epoch != LeaderEpoch::NONE && epoch < latest {
+        return Err(format!("a batch of epoch {epoch} where the log is in epoch {latest}"));
     }
-    if header.base_offset() < end || header.base_offset() < base || header.last_offset_delta() < 0 {
-        return Err(format!("a batch at offset {} where the log ends at {end}", header.base_offset()));
+    if header.base_offset() < end || header.last_offset_delta() < 0 {
+        return Err(misplaced(header, end));
     }
     Ok(())
+}
+
+fn misplaced(header: Header<'_>, end: Offset) -> String {
+    format!("a batch at offset {} where the log ends at {end}", header.base_offset())
 }
 
 /// Offset and epoch of the batch at `position`, if there is one.
@@ -436,29 +450,24 @@ fn first_in(log: &dyn File, position: u32, end: u32) -> Option<(Offset, LeaderEp
     Some((header.view().base_offset(), header.view().leader_epoch()))
 }
 
-/// Validates a jump in a batch's offset or epoch by comparing with the next batch, since the checksum covers neither
-/// field. The last batch may start a new epoch. It may follow an offset gap only if it ends at `known_durable`, which
-/// confirms its offset: a follower copies the gaps of a topic that was once compacted.
-fn check_jump(
-    header: Header<'_>,
-    is_gap: bool,
-    behind: Option<(Offset, LeaderEpoch)>,
-    known_durable: Offset,
-) -> Result<(), String> {
-    let offset = header.base_offset();
-    let epoch = header.leader_epoch();
-    match behind {
-        Some((next, _)) if is_gap && next < header.next_offset() => {
-            Err(format!("a batch at offset {offset} before one at offset {next}"))
-        }
-        None if is_gap && header.next_offset() != known_durable => {
-            Err(format!("the last batch, at offset {offset}, follows a gap in the offsets"))
-        }
-        Some((_, next)) if next.0 >= 0 && next < epoch => {
-            Err(format!("a batch of epoch {epoch} before one of epoch {next}"))
-        }
-        _ => Ok(()),
+/// Checks the offset of a batch that begins after `end`. Any partition's log may have gaps, since a follower copies
+/// those of a topic that was once compacted. So the offset is wrong only if the batch passes `next`, the offset of
+/// whatever follows it, and would not without the gap.
+fn check_gap(header: Header<'_>, end: Offset, next: Offset) -> Result<(), String> {
+    let without_gap = end.plus(i64::from(header.last_offset_delta()) + 1);
+    if (without_gap..header.next_offset()).contains(&next) {
+        return Err(format!("a batch at offset {} where the log continues at {next}", header.base_offset()));
     }
+    Ok(())
+}
+
+/// Checks the epoch of a batch that begins a new one against the `next` batch's epoch.
+fn check_rise(header: Header<'_>, next: LeaderEpoch) -> Result<(), String> {
+    let epoch = header.leader_epoch();
+    if (LeaderEpoch(0)..epoch).contains(&next) {
+        return Err(format!("a batch of epoch {epoch} before one of epoch {next}"));
+    }
+    Ok(())
 }
 
 /// Writes the complete indexes of a recovered segment and drops them from memory.
