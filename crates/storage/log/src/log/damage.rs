@@ -14,6 +14,7 @@ use bytes::Bytes;
 use chronik_types::{LeaderEpoch, Offset};
 
 use super::opening::{OnDamage, Open, Repairs};
+use super::recover::can_follow;
 use super::{Context, Log, Recovery};
 use crate::disk::{File, Mode, is_full};
 use crate::error::LogError;
@@ -54,7 +55,6 @@ impl Log {
         let segment = &self.segments[at];
         let path = segment.files.path(Kind::Log);
         let position = segment.size;
-        let start = self.end.max(segment.base());
         let behind = self.offset_behind(at, open);
         let damaged = || LogError::Damaged {
             path: path.clone(),
@@ -78,7 +78,7 @@ impl Log {
         let epochs = latest..=next.as_ref().map_or(LeaderEpoch(i32::MAX), |next| next.epoch.max(latest));
         let mut whole = bytes.clone();
         let until = next.as_ref().map(|next| next.base_offset);
-        let place = Place { offsets: start..until.unwrap_or(behind), epochs };
+        let place = Place { offsets: self.end..until.unwrap_or(behind), epochs };
         let what = match repair(&mut whole, &place) {
             // A repair that changes nothing would be tried again and again.
             Some(what) if whole != bytes && fits(&whole, until) => Some(what),
@@ -87,8 +87,8 @@ impl Log {
         let mut repairs = Repairs {
             path: path.clone(),
             position: u64::from(position),
-            offset: start,
-            until: start,
+            offset: self.end,
+            until: self.end,
             what: what.clone().unwrap_or_default(),
             is_lost: what.is_none(),
         };
@@ -106,7 +106,7 @@ impl Log {
             }
             repairs.until = next.as_ref().map_or(behind, |next| next.base_offset);
             let size = next.is_some().then_some(bytes.len());
-            whole = filler(start, repairs.until, latest, size).ok_or_else(damaged)?.to_vec();
+            whole = filler(self.end, repairs.until, latest, size).ok_or_else(damaged)?.to_vec();
             self.keep_damaged(&bytes)?;
             reason.clone_into(&mut repairs.what);
         }
@@ -154,7 +154,7 @@ fn fits(bytes: &[u8], until: Option<Offset>) -> bool {
 
 /// Finds the first intact batch or old message after `position` whose base offset can follow `end`.
 fn find_next_intact(log: &dyn File, position: u32, len: u32, end: Offset) -> std::io::Result<Option<Next>> {
-    let can_follow = |offset: Offset| (0..=i64::from(i32::MAX)).contains(&offset.0.saturating_sub(end.0));
+    let can_follow = |offset| can_follow(end, offset);
     let old_from = old_messages_from(log, position, len)?;
     let mut at = position as usize + 1;
     let mut chunk = Vec::new();
@@ -424,6 +424,24 @@ mod tests {
         let (log, _) =
             open_with(&disk, LogOptions { compact: true, ..options() }, 7, OnDamage::Bridge).unwrap();
         assert_eq!(record_offsets(&log), [0, 1, 2, 6]);
+    }
+
+    #[test]
+    fn a_log_ends_no_lower_than_its_last_segment_begins() {
+        for known_durable in [0, 2, 5] {
+            let disk = with_gaps(&[0, 1]);
+            disk.open(&path(5), Mode::Create).unwrap();
+            let options = LogOptions { compact: true, ..options() };
+            let (log, _) = open_with(&disk, options, known_durable, OnDamage::Refuse).unwrap();
+            assert_eq!(log.end_offset(), Offset(5), "{known_durable}");
+        }
+    }
+
+    #[test]
+    fn a_gap_that_no_segment_can_have_is_a_torn_tail() {
+        let disk = with_gaps(&[0, 1, 2, 3, 4]);
+        disk.flip(&path(3), disk.content(&path(3)).unwrap().len() / 2 + 2, 0);
+        assert_eq!(open(&disk, 4, OnDamage::Refuse).unwrap().0.end_offset(), Offset(4));
     }
 
     fn batch_len() -> usize {

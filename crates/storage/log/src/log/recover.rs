@@ -231,20 +231,22 @@ impl Log {
             let header = entry.describe().within(segment.base());
             let header = header.view();
             let latest = self.epochs.latest();
-            let start = self.end.max(segment.base());
             // An old wrapper message whose content cannot be read has no known first offset.
             let has_base = header.magic() == MAGIC || header.record_count() > 0;
-            let has_gap = has_base && header.base_offset() > start;
+            let has_gap = has_base && header.base_offset() > self.end;
             let rises = header.leader_epoch() > latest.unwrap_or(LeaderEpoch::NONE);
             let behind = position + header.size() as u32;
             let next = if has_gap || rises { first_in(log, behind, file_end) } else { None };
-            let mut checked = check(header, start, latest);
+            let mut checked = check(header, self.end, latest);
             if has_gap && self.topic_id == TopicId::METADATA {
                 // The metadata log is never compacted.
-                checked = Err(misplaced(header, start));
+                checked = Err(misplaced(header, self.end));
             } else if has_gap {
-                checked =
-                    checked.and(check_gap(header, start, next.map_or(behind_segment, |(offset, _)| offset)));
+                checked = checked.and(check_gap(
+                    header,
+                    self.end,
+                    next.map_or(behind_segment, |(offset, _)| offset),
+                ));
             }
             if rises && let Some((_, epoch)) = next {
                 checked = checked.and(check_rise(header, epoch));
@@ -305,6 +307,7 @@ impl Log {
         let fits =
             next.base() == self.end || ((self.options.compact || was_cleaned) && next.base() > self.end);
         if fits && !was_truncated {
+            self.end = next.base();
             let segment = &mut self.segments[at];
             let path = segment.files.path(Kind::Log);
             seal_if_room(segment, &files).context("write the indexes of", &path)?;
@@ -434,10 +437,15 @@ fn check(header: Header<'_>, end: Offset, latest: Option<LeaderEpoch>) -> Result
     if epoch != LeaderEpoch::NONE && epoch < latest {
         return Err(format!("a batch of epoch {epoch} where the log is in epoch {latest}"));
     }
-    if header.base_offset() < end || header.last_offset_delta() < 0 {
+    if !can_follow(end, header.base_offset()) || header.last_offset_delta() < 0 {
         return Err(misplaced(header, end));
     }
     Ok(())
+}
+
+/// Whether a batch can begin at `offset` in a segment that ends at `end`. Relative offsets have 31 bits.
+pub(super) fn can_follow(end: Offset, offset: Offset) -> bool {
+    (0..=i64::from(i32::MAX)).contains(&offset.0.saturating_sub(end.0))
 }
 
 fn misplaced(header: Header<'_>, end: Offset) -> String {
