@@ -415,7 +415,7 @@ mod tests {
         }
     }
 
-    /// Kafka's cleaner leaves gaps between segments.
+    /// A compacted log may have a gap between two segments.
     #[test]
     fn damage_at_the_start_of_a_segment_is_bridged_from_there() {
         let disk = with_gaps(&[0, 1, 2, 5, 6]);
