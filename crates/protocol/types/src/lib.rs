@@ -7,6 +7,7 @@ pub mod codec;
 mod error_code;
 mod ids;
 pub mod java;
+pub mod lock;
 pub mod marks;
 mod network;
 mod partition_map;
@@ -18,6 +19,7 @@ mod size;
 pub mod sorted;
 mod sparse;
 mod topic_name;
+pub mod waiting;
 
 pub use codec::Name;
 pub use error_code::ErrorCode;

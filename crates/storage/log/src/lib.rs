@@ -14,6 +14,10 @@ extern crate self as chronik_log;
 // See `journal/tests/threads.rs`.
 #[cfg(all(test, shuttle))]
 extern crate shuttle_parking_lot as parking_lot;
+#[cfg(not(all(test, shuttle)))]
+use chronik_types::lock;
+#[cfg(all(test, shuttle))]
+use shuttle_parking_lot as lock;
 
 mod bounds;
 mod checkpoint;
