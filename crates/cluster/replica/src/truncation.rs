@@ -11,7 +11,7 @@ use chronik_types::Millis;
 use chronik_types::permit::Permit;
 
 use crate::checkpoints::Checkpoints;
-use crate::partition::{Partition, PendingTruncation, Saved};
+use crate::partition::{Partition, PendingTruncation, Saved, persist_bounds};
 
 /// The progress of one log's truncation.
 struct Truncating<'a> {
@@ -74,14 +74,16 @@ fn truncate_in(checkpoints: &Checkpoints, at: usize, mut logs: Vec<Truncating<'_
         }
         other => other,
     });
-    let bounds = logs.iter().filter_map(|Truncating { partition, pending, .. }| {
-        Some((partition.topic_id, partition.name.partition, partition.bounds_below(pending.to)?))
-    });
+    let is_durable_beyond = |one: &&Truncating<'_>| {
+        one.partition.read_log(|log| log.durable_offset() > one.pending.to) == Some(true)
+    };
+    let bounded =
+        persist_bounds(&dir.data, logs.iter().filter(is_durable_beyond).map(|one| &**one.partition));
     // Persist the lowered recovery points first. Otherwise recovery after a crash would skip checking the batches that
     // replace the truncated ones.
     let lower =
         |logs: &[Truncating<'_>]| checkpoints.lower_recovery_points(at, logs.iter().map(|one| one.partition));
-    let lowered = dir.data.bounds.lower_all(bounds).and_then(|()| lower(&logs));
+    let lowered = bounded.and_then(|()| lower(&logs));
     step(&mut logs, |_| lowered.clone());
     step(&mut logs, |one| {
         let permit = one.permit.as_ref().expect("logs without a permit were left out");

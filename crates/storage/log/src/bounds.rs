@@ -16,8 +16,8 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use crate::lock::Mutex;
 use chronik_types::{BrokerEpoch, LeaderEpoch, Offset, PartitionIndex, PartitionMap, SortedSet, TopicId};
-use parking_lot::Mutex;
 use uuid::Uuid;
 
 use crate::disk::{Disk, File, Mode, read_file, remove_if_there};
@@ -216,24 +216,11 @@ impl LogBounds {
     /// # Errors
     /// The file of bounds cannot be written or synced. A full disk is not an error.
     pub fn lower(&self, topic: TopicId, partition: PartitionIndex, bounds: Bounds) -> Result<(), LogError> {
-        self.lower_all([(topic, partition, bounds)])
-    }
-
-    /// Like [`LogBounds::lower`], for many logs with one sync.
-    ///
-    /// # Errors
-    /// The file of bounds cannot be written or synced. A full disk is not an error.
-    pub fn lower_all(
-        &self,
-        logs: impl IntoIterator<Item = (TopicId, PartitionIndex, Bounds)>,
-    ) -> Result<(), LogError> {
-        let mut logs: Vec<_> = logs.into_iter().collect();
-        logs.retain(|&(topic, partition, _)| self.get(topic, partition).is_some());
-        if logs.is_empty() {
+        if self.get(topic, partition).is_none() {
             return Ok(());
         }
-        let write = |(topic, partition, bounds)| self.slots.lock().write(self, (topic, partition), bounds);
-        self.sync_or_forget(logs.into_iter().try_for_each(write))
+        let written = self.slots.lock().write(self, (topic, partition), bounds);
+        self.sync_or_forget(written)
     }
 
     /// Makes the bounds that were last noted for `logs` durable, with one sync. On a full disk it discards all bounds,

@@ -40,11 +40,11 @@ use std::sync::Arc;
 use arc_swap::{ArcSwap, Guard};
 use chronik_log::{AppendError, Bounds, Log, LogBounds, LogError};
 use chronik_runtime::metrics::{Metrics, Traffic};
+use chronik_types::lock::Mutex;
 use chronik_types::permit::Reason;
 use chronik_types::{
     ErrorCode, LeaderEpoch, Millis, Offset, PartitionEpoch, PartitionIndex, Sparse, TopicId, TopicPartition,
 };
-use parking_lot::Mutex;
 
 use crate::data_dir::DataDir;
 use crate::dirs::Dir;
@@ -61,6 +61,7 @@ pub use leader::{AppendOutcome, LeaderAssignment};
 pub use nearest::FollowerState;
 pub use read::{Consumer, FollowerFetch, Readable, Reader, ReaderKind};
 pub use second_copy::CopyFolder;
+pub(crate) use starts::persist_bounds;
 pub use starts::persist_starts;
 pub use truncate::{PendingTruncation, Saved};
 pub use verification::{AppendOptions, Fence, Sent, Verification, Verified};
@@ -103,8 +104,9 @@ struct PartitionState {
     is_epoch_recorded: bool,
     /// Whether the replica has been in the ISR of a leader since the log was opened.
     was_in_isr: bool,
-    /// Whether a truncation is being prepared. No fetched records are appended until it is done or cancelled.
-    is_truncating: bool,
+    /// The end offset of a truncation that is being prepared. No fetched records are appended until it is done or
+    /// cancelled.
+    truncating_to: Option<Offset>,
     sync: SyncStatus,
     /// Whether the last sync found no room to flush the log's write buffer, so that another must follow.
     is_sync_owed: bool,
@@ -181,7 +183,7 @@ impl Partition {
             high_watermark,
             is_epoch_recorded: false,
             was_in_isr: false,
-            is_truncating: false,
+            truncating_to: None,
             sync: SyncStatus::Idle,
             is_sync_owed: false,
             is_moving: false,
@@ -229,13 +231,11 @@ impl Partition {
     }
 
     fn note_bounds_by(&self, state: &PartitionState, note: fn(&LogBounds, TopicId, PartitionIndex, Bounds)) {
-        // During a truncation the bounds have been lowered, and a sync that finishes meanwhile must not raise them.
-        if state.is_truncating {
-            return;
-        }
         let Some(log) = &state.log else { return };
-        let bounds = Bounds { start: log.start_offset(), end: log.durable_offset() };
-        if bounds != Bounds::default() {
+        // The bounds never exceed a truncation that is being prepared, so that it is not mistaken for data loss.
+        let limit = state.truncating_to.unwrap_or(Offset(i64::MAX));
+        let bounds = Bounds { start: log.start_offset().min(limit), end: log.durable_offset().min(limit) };
+        if log.start_offset() > Offset::ZERO || log.durable_offset() > Offset::ZERO {
             note(&self.dir().bounds, self.topic_id, self.name.partition, bounds);
         }
     }
@@ -243,13 +243,6 @@ impl Partition {
     /// Whether the log start offset was raised and is not durable yet.
     pub fn has_unsynced_start(&self) -> bool {
         self.state.lock().rare.durable_start.is_some()
-    }
-
-    /// Returns the bounds that must be durable before a truncation to `end`, so that it is not mistaken for data loss.
-    /// Returns `None` if the present bounds are low enough.
-    pub(crate) fn bounds_below(&self, end: Offset) -> Option<Bounds> {
-        let (start, durable) = self.with_log(|log, _| (log.start_offset(), log.durable_offset()))?;
-        (durable > end).then(|| Bounds { start: start.min(end), end })
     }
 
     /// Applies the topic's new settings. May block, as [`DataDir::prepare_for`] does. If the settings switch tiering

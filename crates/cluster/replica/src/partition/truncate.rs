@@ -13,7 +13,7 @@ use chronik_records::batch::Verified;
 use chronik_types::permit::{Permit, Reason};
 use chronik_types::{LeaderEpoch, Millis, NodeId, Offset};
 
-use super::{Partition, PartitionState};
+use super::{Partition, PartitionState, persist_bounds};
 use crate::lost::Loss;
 
 /// The number of bytes copied at a time when saving truncated batches.
@@ -57,7 +57,7 @@ impl PartitionState {
         if epoch != self.leader_epoch {
             return;
         }
-        self.is_truncating = false;
+        self.truncating_to = None;
         if let Some(log) = &mut self.log {
             log.hold_recovery_point(None);
         }
@@ -92,7 +92,7 @@ impl Partition {
             let high_watermark = state.high_watermark;
             let Some(log) = &mut state.log else { return Ok(Saved::Nothing) };
             log.hold_recovery_point(Some(pending.to));
-            state.is_truncating = true;
+            state.truncating_to = Some(pending.to);
             TruncatedRange {
                 from: pending.to.max(log.local_start_offset()),
                 end: log.end_offset(),
@@ -237,12 +237,10 @@ impl Partition {
             }
             let Some(log) = state.log.as_mut() else { return Ok(()) };
             log.hold_recovery_point(Some(start));
-            state.is_truncating = true;
+            state.truncating_to = Some(start);
         }
         self.leave_journal(Offset(i64::MAX));
-        self.dir()
-            .bounds
-            .lower_all(self.bounds_below(start).map(|bounds| (self.topic_id, self.name.partition, bounds)))
+        persist_bounds(&self.dir(), [self])
     }
 
     /// Removes everything and continues at `start`, where the log of the leader of `epoch` starts. If that is inside a

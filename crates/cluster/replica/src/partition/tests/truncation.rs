@@ -25,7 +25,7 @@ fn a_follower_says_that_records_are_deleted_when_that_is_on_its_disk() {
 }
 
 #[test]
-fn persisting_a_start_does_not_raise_the_bounds_of_a_truncation() {
+fn a_start_is_persisted_during_a_truncation_and_leaves_its_end() {
     let follower = fresh();
     follow(&follower, 1);
     follower.copy(LeaderEpoch(1), &copied(0, 1, &["a", "b"], 2), Millis(0)).unwrap();
@@ -36,12 +36,15 @@ fn persisting_a_start_does_not_raise_the_bounds_of_a_truncation() {
     let recorded = || follower.dir().bounds.get(follower.topic_id, follower.name.partition).unwrap();
 
     follower.prepare_start_over(LeaderEpoch(1), Offset(2)).unwrap();
+    assert_eq!((recorded().start, recorded().end), (Offset(1), Offset(2)));
+    assert!(follower.trim(chronik_types::permit::Reason::LeaderStart, Offset(2)));
     persist_starts(std::slice::from_ref(&follower));
-    assert_eq!((recorded().end, follower.has_unsynced_start()), (Offset(2), true));
+    assert_eq!((recorded().start, recorded().end), (Offset(2), Offset(2)));
+    assert!(!follower.has_unsynced_start());
 
     follower.cancel_truncation(LeaderEpoch(1));
     persist_starts(std::slice::from_ref(&follower));
-    assert_eq!((recorded().start, follower.has_unsynced_start()), (Offset(1), false));
+    assert_eq!((recorded().start, recorded().end), (Offset(2), Offset(3)));
 }
 
 #[test]
@@ -181,7 +184,7 @@ fn a_truncation_of_an_earlier_epoch_leaves_a_later_one_alone() {
     partition.copy(LeaderEpoch(1), &copied(0, 1, &["a"], 0), Millis(0)).unwrap();
     let prepare = |epoch| {
         assert!(follow(&partition, epoch));
-        assert!(!partition.state.lock().is_truncating);
+        assert!(partition.state.lock().truncating_to.is_none());
         let epoch = LeaderEpoch(epoch);
         let leader = chronik_types::NodeId(2);
         let pending = PendingTruncation { epoch, leader, to: Offset(0), reason: "a test" };
@@ -192,7 +195,7 @@ fn a_truncation_of_an_earlier_epoch_leaves_a_later_one_alone() {
     let _ = prepare(3);
     assert!(partition.cut(&stale, true, Millis(5), &Permit::for_own_log()).unwrap().is_none());
     partition.cancel_truncation(stale.epoch);
-    assert!(partition.state.lock().is_truncating);
+    assert!(partition.state.lock().truncating_to.is_some());
 }
 
 #[test]
