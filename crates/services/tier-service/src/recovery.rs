@@ -87,7 +87,7 @@ impl Tiering {
         let mut all = Saved::default();
         let mut shared = SortedSet::new();
         let mut catalogs: Vec<_> = catalogs.into_iter().collect();
-        catalogs.sort_by_key(|(_, saved)| saved.time);
+        catalogs.sort_by_key(|(_, saved)| saved.sequence);
         for (name, saved) in catalogs {
             if name.starts_with(&own) {
                 // Take a topic's start offsets from the latest saved state that has the topic. An earlier one may have
@@ -233,9 +233,9 @@ mod tests {
 
     const TOPIC: TopicId = TopicId(Uuid::from_u128(7));
 
-    /// Returns a state saved at `time`, in which partition 0 of the tiered `topic` begins at `start`.
-    fn saved(time: i64, topic: TopicId, start: i64) -> Saved {
-        let mut saved = Saved { time, ..Saved::default() };
+    /// Returns a saved state in which partition 0 of the tiered `topic` begins at `start`. Its clock runs backwards.
+    fn saved(sequence: u64, topic: TopicId, start: i64) -> Saved {
+        let mut saved = Saved { sequence, time: 1000 - sequence.cast_signed(), ..Saved::default() };
         saved.topics.all.insert(restore::Id(topic), SavedTopic { is_tiered: true, ..SavedTopic::default() });
         saved.merge_partition(topic, PartitionIndex(0), SavedPartition { start, ancestors: Vec::new() });
         saved
@@ -253,7 +253,7 @@ mod tests {
             (saved(2, TopicId(Uuid::from_u128(8)), 40), Some(100)),
         ];
         for (later, expected) in cases {
-            // The names sort against the times.
+            // The names sort against the sequence numbers.
             let catalogs = [("own.a".to_owned(), later), ("own.b".to_owned(), saved(1, TOPIC, 100))];
             assert_eq!(start_in(&Tiering::merge_saved("own", catalogs.into()).0), expected);
         }

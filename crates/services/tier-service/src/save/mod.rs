@@ -77,13 +77,16 @@ impl Saver {
         let own = tiering.cluster.node_id();
         let count = image.state.brokers().len();
         if self.searched_with.is_none_or(|known| count < known) {
-            for object in restore::list_saved(&tiering.remote.bucket, Some(&self.cluster)).await? {
+            let own_prefix = format!("{}.", tiering.cluster.cluster_id);
+            let mut objects = restore::list_saved(&tiering.remote.bucket).await?;
+            objects.retain(|object| object.cluster.starts_with(&own_prefix));
+            self.sequence = objects.iter().map(|object| object.sequence).fold(self.sequence, u64::max);
+            for object in objects.into_iter().filter(|object| object.cluster == self.cluster) {
                 if (object.broker != own && image.state.broker(object.broker).is_some())
                     || self.superseded.contains(&object)
                 {
                     continue;
                 }
-                self.sequence = self.sequence.max(object.sequence);
                 match object.read(&tiering.remote.bucket).await {
                     Ok(saved) => self.saved.merge(saved),
                     Err(Error::Missing(_)) => continue,

@@ -20,6 +20,8 @@ pub struct SavedObject {
     /// was formatted with the same cluster id.
     pub cluster: String,
     pub broker: NodeId,
+    /// Higher than the number of each object that the cluster had saved, under any catalog, when the broker began to
+    /// save under this one. So the numbers order the catalogs, whatever the clocks say.
     pub sequence: u64,
 }
 
@@ -42,18 +44,18 @@ impl SavedObject {
     pub async fn read(&self, bucket: &Bucket) -> Result<Saved, Error> {
         let key = self.name();
         let bytes = bucket.get_object(&self.name()).await?;
-        let decode = move || Saved::decode(&key, &bytes);
+        let sequence = self.sequence;
+        let decode = move || Ok(Saved { sequence, ..Saved::decode(&key, &bytes)? });
         bucket.workers().run(chronik_runtime::env::Urgency::Maintenance, decode).await
     }
 }
 
-/// Lists the objects of one cluster, or of all under the bucket's prefix.
+/// Lists the objects of all clusters under the bucket's prefix.
 ///
 /// # Errors
 /// The store fails.
-pub async fn list_saved(bucket: &Bucket, cluster: Option<&str>) -> Result<Vec<SavedObject>, Error> {
-    let within = cluster.map(|cluster| format!("{cluster}/")).unwrap_or_default();
-    let objects = bucket.list_objects(&format!("{OWN_FOLDER}{FOLDER}{within}")).await?;
+pub async fn list_saved(bucket: &Bucket) -> Result<Vec<SavedObject>, Error> {
+    let objects = bucket.list_objects(&format!("{OWN_FOLDER}{FOLDER}")).await?;
     Ok(objects.iter().filter_map(|object| SavedObject::parse(&object.key)).collect())
 }
 
@@ -67,7 +69,7 @@ pub async fn load(bucket: &Bucket) -> Result<SortedMap<String, Saved>, Error> {
     let mut attempts = 0;
     loop {
         let mut missing = None;
-        for object in list_saved(bucket, None).await? {
+        for object in list_saved(bucket).await? {
             if merged.contains(&object) {
                 continue;
             }

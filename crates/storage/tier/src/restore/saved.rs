@@ -43,9 +43,12 @@ impl TryFrom<String> for Id {
 /// What one broker has saved, or the merge of several.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Saved {
-    /// When it was saved, in milliseconds since the epoch. After a quorum recovery, a topic's start offsets are taken
-    /// from the latest saved state that has the topic.
+    /// When it was saved, in milliseconds since the epoch.
     pub time: i64,
+    /// The highest [sequence number](super::SavedObject::sequence) of the objects that this was read from. After a
+    /// quorum recovery, a topic's start offsets are taken from the state with the highest one that has the topic.
+    #[serde(skip)]
+    pub sequence: u64,
     pub topics: Topics,
     /// The partitions of tiered topics that do not begin at 0 or were restored, by topic and index.
     pub partitions: SortedMap<Id, SortedMap<i32, SavedPartition>>,
@@ -200,6 +203,7 @@ impl Saved {
     /// result does not depend on the order.
     pub fn merge(&mut self, other: Saved) {
         self.time = self.time.max(other.time);
+        self.sequence = self.sequence.max(other.sequence);
         if other.topics.version > self.topics.version {
             self.topics = other.topics;
         }
