@@ -18,14 +18,11 @@ use chronik_metadata::cluster::{
     RemoveExpiredTokens, Seed, Sessions,
 };
 use chronik_metadata::leader::Leader;
-use chronik_types::{
-    BrokerEpoch, ErrorCode, LeaderEpoch, Millis, NodeId, Offset, PartitionIndex, SortedMap, SortedSet,
-};
+use chronik_types::{BrokerEpoch, ErrorCode, LeaderEpoch, Millis, NodeId, Offset, PartitionIndex, SortedMap};
 
 use super::backlog::{Backlog, Pending, Subject, Submitted};
 use super::balancer::Balancer;
 use super::handover::Handovers;
-use super::liveness::succeeds;
 use super::room::RETRY;
 use super::silence::BrokerSilences;
 use super::{MemberState, Quorum};
@@ -70,8 +67,8 @@ pub(super) struct ActiveController {
     pub(super) leader: Leader<ClusterMachine, Arc<Pending>>,
     pub(super) backlog: Backlog,
     pub(super) sessions: Sessions,
-    /// Brokers whose heartbeat connection ended, and which have not been heard from since.
-    pub(super) detached: SortedSet<(NodeId, BrokerEpoch)>,
+    /// Brokers whose heartbeat connection ended, and which have not been heard from since, with the time of that end.
+    pub(super) detached: SortedMap<(NodeId, BrokerEpoch), Millis>,
     pub(super) silences: BrokerSilences,
     pub(super) balancer: Balancer,
     pub(super) handovers: Handovers,
@@ -127,21 +124,17 @@ impl Quorum {
     }
 
     /// Registers a broker. Replies and errors are as for [`Quorum::ask`], plus `RequestTimedOut` while the broker's
-    /// previous process waits to be fenced.
-    pub fn register(&self, command: RegisterBroker) -> Answer<RegisterBroker> {
+    /// previous process waits to be fenced. `is_own` says whether the broker runs in this process.
+    pub fn register(&self, command: RegisterBroker, is_own: bool) -> Answer<RegisterBroker> {
         let mut state = self.lock();
         let id = command.id;
         let incarnation = command.incarnation;
-        if let Some(controlling) = &mut state.controlling {
-            let before = controlling.state().broker(id).filter(|broker| broker.incarnation != incarnation);
-            let predecessor = before.filter(|broker| succeeds(&command, broker)).map(|broker| broker.epoch);
-            if before.is_some() {
-                controlling.returning.insert(id, None);
-            }
-            if let Some(epoch) = predecessor.filter(|epoch| controlling.may_be_dead(id, *epoch)) {
-                controlling.sessions.lost(id, epoch);
-            }
+        if let Some(controlling) = &mut state.controlling
+            && controlling.state().broker(id).is_some_and(|broker| broker.incarnation != incarnation)
+        {
+            controlling.returning.insert(id, None);
         }
+        self.end_predecessor(&mut state, &command, is_own);
         self.fence_expired(&mut state);
         let is_waiting = |it: &ActiveController| {
             // The previous process is fenced only after a roll call (`liveness.rs`), which cannot begin while a command
@@ -393,7 +386,7 @@ impl Quorum {
             leader,
             backlog: Backlog::default(),
             sessions,
-            detached: SortedSet::new(),
+            detached: SortedMap::new(),
             silences: BrokerSilences::default(),
             balancer,
             handovers: Handovers::default(),

@@ -39,7 +39,9 @@ const IDENTIFYING_VERSION: i16 = 5;
 /// The state of a broker's listener, as seen by this voter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Listener {
-    /// The listener accepts connections, or refuses them for an unknown reason.
+    /// The listener has accepted a connection, and has refused none since.
+    Open,
+    /// The listener has not been reached, or refuses connections for an unknown reason.
     Unsuspected,
     /// The listener closed a connection at this time, and refused the next one.
     Closed(Duration),
@@ -51,6 +53,8 @@ pub(super) struct ListenerWatches(SortedMap<(NodeId, BrokerEpoch), Watch>);
 
 struct Watch {
     listener: Listener,
+    /// When the listener last closed. This outlasts [`Listener::Closed`], since the next process opens the same port.
+    last_closed: Option<Duration>,
     tasks: Arc<Tasks>,
 }
 
@@ -59,8 +63,18 @@ impl ListenerWatches {
     pub(super) fn closed(&self) -> impl Iterator<Item = (NodeId, BrokerEpoch, Duration)> {
         self.0.iter().filter_map(|(&(id, epoch), watch)| match watch.listener {
             Listener::Closed(at) => Some((id, epoch, at)),
-            Listener::Unsuspected => None,
+            Listener::Open | Listener::Unsuspected => None,
         })
+    }
+
+    /// Whether the broker's listener is [`Listener::Open`].
+    pub(super) fn is_open(&self, id: NodeId, epoch: BrokerEpoch) -> bool {
+        self.0.get(&(id, epoch)).is_some_and(|watch| watch.listener == Listener::Open)
+    }
+
+    /// Returns when the broker's listener last closed, even if it has been opened again.
+    pub(super) fn last_closed(&self, id: NodeId, epoch: BrokerEpoch) -> Option<Duration> {
+        self.0.get(&(id, epoch))?.last_closed
     }
 
     /// Records a broker's heartbeat. If it arrives well after the listener closed, the process is still alive, and the
@@ -110,6 +124,9 @@ impl Quorum {
             let Some(this) = this.upgrade() else { return };
             let mut state = this.lock();
             let Some(watch) = state.listeners.0.get_mut(&(id, epoch)) else { return };
+            if let Listener::Closed(at) = listener {
+                watch.last_closed = Some(at);
+            }
             if std::mem::replace(&mut watch.listener, listener) != listener {
                 this.fence_expired(&mut state);
                 this.settle(state);
@@ -122,7 +139,7 @@ impl Quorum {
                 watch(open, |duration| env.sleep(duration), || env.elapsed(), report).await;
             });
         }
-        Watch { listener: Listener::Unsuspected, tasks }
+        Watch { listener: Listener::Unsuspected, last_closed: None, tasks }
     }
 }
 
@@ -174,7 +191,7 @@ async fn watch<Opening: Future<Output = Result<Box<dyn Link>, ConnectionError>>>
         let end = if let Some(Ok(link)) = opened {
             is_closed = false;
             timeout.reset();
-            report(Listener::Unsuspected);
+            report(Listener::Open);
             let wait = if exit_at.is_some() { pause.fail() } else { PAUSE.after(u32::MAX) };
             let link = held.insert(link);
             let Some(end) = receive_within(&mut **link, sleep(wait)).await else { continue };

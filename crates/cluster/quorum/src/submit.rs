@@ -14,7 +14,6 @@ use chronik_types::{ErrorCode, Millis, Offset};
 
 use super::backlog::{Subject, Submitted};
 use super::control::ActiveController;
-use super::liveness::succeeds;
 use super::{MemberState, Quorum};
 use crate::metadata_batch;
 
@@ -24,13 +23,8 @@ impl ActiveController {
         match command {
             Command::RegisterBroker(command) => {
                 let id = command.id;
-                // The old session does not count if its process may be dead and the new one has taken over a log
-                // directory or an address from it. After a full cluster restart every broker is a new incarnation, and
-                // should not wait for its predecessor's session to expire.
-                command.session_is_valid = self.state().broker(id).is_some_and(|known| {
-                    self.sessions.is_valid(id, known.epoch, now)
-                        && !(self.may_be_dead(id, known.epoch) && succeeds(command, known))
-                });
+                command.session_is_valid =
+                    self.state().broker(id).is_some_and(|known| self.sessions.is_valid(id, known.epoch, now));
             }
             Command::Heartbeat(command) => {
                 command.shutdown_is_known = self.sessions.shutdown_is_known(command.id, self.state());

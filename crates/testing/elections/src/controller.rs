@@ -173,7 +173,8 @@ impl Controller {
         sessions.lost(node(lost), BROKER_EPOCH);
         let mut seconds = (0..).map(|second| Millis(second * 1000));
         let fenced = seconds.find_map(|now| {
-            let fenced = sessions.to_fence(state, NodeId::NONE, 1500, now);
+            let limits = RollCallLimits { total_ms: 2000, first_heartbeat_ms: &|_, _| 1500 };
+            let fenced = sessions.to_fence(state, NodeId::NONE, limits, now);
             for id in (self.metadata(version).active - silent).iter() {
                 sessions.heard(node(id), BROKER_EPOCH, Offset(1), now);
             }

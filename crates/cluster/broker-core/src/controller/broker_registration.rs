@@ -35,7 +35,7 @@ impl ControllerRequest for BrokerRegistrationRequest {
             killed_epoch: self.killed_broker_epoch,
             session_is_valid: false,
         };
-        match cluster.quorum.register(command).await {
+        match cluster.quorum.register(command, self.incarnation_id == cluster.incarnation).await {
             Ok(Ok(broker_epoch)) => BrokerRegistrationResponse { broker_epoch, ..Default::default() },
             Ok(Err(error)) => {
                 tracing::info!(broker = %broker.0, refused = ?error, "a broker was not registered");

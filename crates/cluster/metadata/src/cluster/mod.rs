@@ -34,7 +34,7 @@ pub use leadership::{LogEnd, LogReport, LogReports, STEP_PARTITIONS};
 pub use options::ClusterOptions;
 pub use planning::{add_disk_health, add_load};
 pub use random::{Random, Seed};
-pub use sessions::Sessions;
+pub use sessions::{RollCallLimits, Sessions};
 pub use state::*;
 
 /// The controller's state machine.

@@ -38,14 +38,24 @@ struct Session {
 pub struct Sessions {
     timeout_ms: i64,
     brokers: SortedMap<NodeId, Session>,
-    is_calling_roll: bool,
+    /// When the roll call that is in progress began.
+    roll_call: Option<Millis>,
+}
+
+/// How long a roll call waits for brokers that do not answer.
+#[derive(Clone, Copy)]
+pub struct RollCallLimits<'a> {
+    /// After this long, the expired brokers are fenced without those that have not answered.
+    pub total_ms: i64,
+    /// After how long a broker that has never sent this controller a heartbeat counts as dead.
+    pub first_heartbeat_ms: &'a dyn Fn(NodeId, BrokerEpoch) -> i64,
 }
 
 impl Sessions {
     /// Creates a new controller's sessions: a fresh one for each unfenced broker. `timeout_ms` is
     /// `broker.session.timeout.ms`.
     pub fn start(state: &ClusterState, timeout_ms: i64, now: Millis) -> Self {
-        let mut sessions = Sessions { timeout_ms, brokers: SortedMap::new(), is_calling_roll: false };
+        let mut sessions = Sessions { timeout_ms, brokers: SortedMap::new(), roll_call: None };
         for broker in state.brokers().filter(|broker| !broker.fenced) {
             sessions.heard(broker.id, broker.epoch, Offset::NONE, now);
         }
@@ -100,6 +110,11 @@ impl Sessions {
         session.is_some_and(|session| session.metadata_offset == Offset::NONE && !session.lost)
     }
 
+    /// Returns when the session of a broker began that has not sent this controller a heartbeat since.
+    pub fn unheard_since(&self, id: NodeId) -> Option<Millis> {
+        self.brokers.get(&id).filter(|it| it.metadata_offset == Offset::NONE).map(|session| session.heard)
+    }
+
     /// Whether the broker has an unexpired session with this epoch.
     pub fn is_valid(&self, id: NodeId, epoch: BrokerEpoch, now: Millis) -> bool {
         self.brokers.get(&id).is_some_and(|session| session.epoch == epoch && !self.is_expired(session, now))
@@ -112,7 +127,7 @@ impl Sessions {
     /// Whether a roll call is in progress: expired brokers are not fenced until the others have shown that they are
     /// alive.
     pub fn is_calling_roll(&self) -> bool {
-        self.is_calling_roll
+        self.roll_call.is_some()
     }
 
     /// Counts a sign of life other than a heartbeat as the broker's answer to the roll call. Such a sign has no broker
@@ -127,36 +142,38 @@ impl Sessions {
     /// Returns the brokers to fence now, which are those whose sessions have expired.
     ///
     /// Returns none while the roll call waits for an active Chronik broker that has neither answered nor expired. That
-    /// wait ends at the latest a third of a session timeout after Kafka would have fenced the first broker. `own` is
-    /// the controller's node id. During a roll call, a broker that has never sent this controller a heartbeat counts as
-    /// dead after `first_heartbeat_ms`.
+    /// wait ends with the `limits`, and at the latest a third of a session timeout after Kafka would have fenced the
+    /// first broker. `own` is the controller's node id.
     pub fn to_fence(
         &mut self,
         state: &ClusterState,
         own: NodeId,
-        first_heartbeat_ms: i64,
+        limits: RollCallLimits<'_>,
         now: Millis,
     ) -> Vec<(NodeId, BrokerEpoch)> {
         let is_active = |id: NodeId| state.broker(id).is_some_and(|broker| broker.is_active());
         let expired = self.brokers.iter().filter(|(id, it)| self.is_expired(it, now) && is_active(**id));
         let limit = expired.map(|(_, session)| session.heard.0 + self.timeout_ms + self.timeout_ms / 3).min();
-        let was_calling = std::mem::take(&mut self.is_calling_roll);
+        let began = self.roll_call.take();
         if limit.is_none_or(|limit| now.0 >= limit) || chronik_types::planted!(SkipRollCall) {
             return self.expired(now);
         }
-        if !was_calling {
+        if began.is_none() {
             self.brokers.values_mut().for_each(|session| session.has_answered = false);
         }
         self.answer_roll_call(own, now);
+        let mut is_waiting = false;
         for (id, session) in &mut self.brokers {
             let is_asked = state.broker(*id).is_some_and(|broker| broker.is_active() && broker.is_chronik());
             if is_asked && !session.has_answered {
                 let silence_ms = now.0 - session.heard.0;
-                session.lost |= session.metadata_offset == Offset::NONE && silence_ms >= first_heartbeat_ms;
-                self.is_calling_roll |= !session.lost && silence_ms < self.timeout_ms;
+                session.lost |= session.metadata_offset == Offset::NONE
+                    && silence_ms >= (limits.first_heartbeat_ms)(*id, session.epoch);
+                is_waiting |= !session.lost && silence_ms < self.timeout_ms;
             }
         }
-        if self.is_calling_roll { Vec::new() } else { self.expired(now) }
+        self.roll_call = Some(began.unwrap_or(now)).filter(|at| is_waiting && now.0 - at.0 < limits.total_ms);
+        if self.is_calling_roll() { Vec::new() } else { self.expired(now) }
     }
 
     /// Returns the brokers whose sessions have timed out, or that are known to be dead.

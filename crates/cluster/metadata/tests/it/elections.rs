@@ -274,7 +274,8 @@ fn a_lost_broker_is_fenced_once_the_others_have_answered_or_are_lost_too() {
     let state = cluster.state();
     let epoch = |id| cluster.epoch(id);
     let fenced = |sessions: &mut Sessions, now_ms| -> Vec<i32> {
-        sessions.to_fence(state, NodeId(9), 1500, Millis(now_ms)).iter().map(|(id, _)| id.0).collect()
+        let limits = RollCallLimits { total_ms: i64::MAX, first_heartbeat_ms: &|_, _| 1500 };
+        sessions.to_fence(state, NodeId(9), limits, Millis(now_ms)).iter().map(|(id, _)| id.0).collect()
     };
     let mut sessions = Sessions::start(state, SESSION_MS, Millis(0));
     sessions.lost(NodeId(1), epoch(1));
@@ -293,6 +294,20 @@ fn a_lost_broker_is_fenced_once_the_others_have_answered_or_are_lost_too() {
     assert!(fenced(&mut sessions, 5000).is_empty());
     sessions.answer_roll_call(NodeId(3), Millis(202));
     assert_eq!(fenced(&mut sessions, 5000), [1]);
+}
+
+#[test]
+fn a_paused_broker_delays_the_fencing_of_a_dead_one_only_briefly_and_keeps_its_session() {
+    let cluster = cluster(&[1, 2, 3], "2", true);
+    let limits = RollCallLimits { total_ms: 2000, first_heartbeat_ms: &|_, _| 10_000 };
+    let mut sessions = Sessions::start(cluster.state(), SESSION_MS, Millis(0));
+    sessions.lost(NodeId(1), cluster.epoch(1));
+    let mut fenced = |now_ms| -> Vec<i32> {
+        let fenced = sessions.to_fence(cluster.state(), NodeId(9), limits, Millis(now_ms));
+        sessions.heard(NodeId(2), cluster.epoch(2), Offset(1), Millis(now_ms));
+        fenced.iter().map(|(id, _)| id.0).collect()
+    };
+    assert_eq!([500, 2499, 2500].map(&mut fenced), [vec![], vec![], vec![1]]);
 }
 
 #[test]

@@ -27,8 +27,8 @@ fn register(node: &Arc<Node>, controller: &mut Client) -> BrokerHeartbeatRequest
     register_as(node, controller, OTHER.0)
 }
 
-/// Like [`register`], with this broker id.
-pub fn register_as(node: &Arc<Node>, controller: &mut Client, id: i32) -> BrokerHeartbeatRequest {
+/// Returns the registration of the first process of broker `id`.
+pub fn registration(node: &Arc<Node>, id: i32) -> BrokerRegistrationRequest {
     let listener =
         Advertised { name: "PLAINTEXT".into(), host: "dead".into(), port: 9092, ..Default::default() };
     let features = SUPPORTED_FEATURES.iter().map(|feature| Feature {
@@ -36,7 +36,7 @@ pub fn register_as(node: &Arc<Node>, controller: &mut Client, id: i32) -> Broker
         min_supported_version: feature.min,
         max_supported_version: feature.max,
     });
-    let registration = BrokerRegistrationRequest {
+    BrokerRegistrationRequest {
         broker_id: NodeId(id),
         cluster_id: node.cluster_id().clone(),
         incarnation_id: Uuid::from_u128(id as u128),
@@ -44,8 +44,12 @@ pub fn register_as(node: &Arc<Node>, controller: &mut Client, id: i32) -> Broker
         features: features.collect(),
         log_dirs: vec![Uuid::from_u128(100 * id as u128)],
         ..Default::default()
-    };
-    let registered = controller.call(4, &registration);
+    }
+}
+
+/// Like [`register`], with this broker id.
+pub fn register_as(node: &Arc<Node>, controller: &mut Client, id: i32) -> BrokerHeartbeatRequest {
+    let registered = controller.call(4, &registration(node, id));
     assert_eq!(registered.error_code, ErrorCode::None, "{registered:?}");
     let alive = BrokerHeartbeatRequest {
         broker_id: NodeId(id),

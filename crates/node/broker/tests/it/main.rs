@@ -25,6 +25,7 @@ mod share_state;
 mod shares;
 mod stopping;
 mod streams;
+mod succession;
 mod support;
 mod telemetry;
 mod transactions;

@@ -39,8 +39,8 @@ pub struct RegisterBroker {
     pub previous_epoch: BrokerEpoch,
     /// The broker's previous epoch if it was killed and its disks show no loss, or else -1.
     pub killed_epoch: BrokerEpoch,
-    /// Whether the currently registered process still counts as running. It does while its session is unexpired, unless
-    /// it may be dead and the new process has one of its log directories or addresses. The controller sets this.
+    /// Whether the currently registered process still counts as running. It does while its session is unexpired. The
+    /// controller sets this.
     pub session_is_valid: bool,
 }
 
