@@ -8,7 +8,7 @@ import pytest
 from distance.rows import COASTS, Build, Run
 from faults.probe import Probe
 from harness import client, load
-from harness.brokers import NODES
+from harness.brokers import NODES, QUICK_FAILURE_DETECTION
 from harness.options import shortened
 
 pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.chronik_only, pytest.mark.timed, pytest.mark.search]
@@ -22,7 +22,7 @@ class Loaded:
     """The cluster under load, with a probe for a partition of each node. The clients are near all nodes."""
 
     def __init__(self, servers):
-        run = Run(servers, Build())
+        run = Run(servers, Build(settings=QUICK_FAILURE_DETECTION))
         run.connect(3, dataclasses.replace(COASTS, loss=0.01))
         self.network, self.cluster = run.network, run.cluster()
         (self.topic, _), (probed, _) = run.topic(self.cluster, 12), run.topic(self.cluster, 3)

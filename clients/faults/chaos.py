@@ -12,7 +12,7 @@ from faults import ledger, logs, replicas
 from faults.isolated import IsolatedCluster
 from faults.kinds import FAULTS
 from harness import client, load, transactions
-from harness.brokers import NODES, REPLICATED
+from harness.brokers import NODES, QUICK_FAILURE_DETECTION, REPLICATED
 from harness.options import options, sized
 from harness.proc import wait_until
 
@@ -28,7 +28,9 @@ WRITER_CONFIG = {**load.SHORT_BACKOFFS, **ledger.TIMEOUTS, "max.in.flight.reques
 class Chaos:
     def __init__(self, servers):
         self.servers, self.rng = servers, random.Random(options.seed)
-        self.cluster = IsolatedCluster(servers, PROPERTIES).start()
+        # With odd seeds the short faults change leaders too. Even seeds have the default failure timeout.
+        detection = QUICK_FAILURE_DETECTION if options.seed % 2 else {}
+        self.cluster = IsolatedCluster(servers, PROPERTIES | detection).start()
         self.watch, self.gaps = logs.Watch(self.cluster.nodes), collections.defaultdict(list)
         bootstrap = self.cluster.bootstrap
         self.topics = [client.create_topic(bootstrap, "chaos", load.PARTITIONS, 3) for _ in range(6)]

@@ -12,10 +12,12 @@ It prints lines `MILLISECONDS ROLE EVENT DETAILS`. The events are `sent N`, `ack
 
 import bisect
 import collections
+import contextlib
 import re
 import sys
+import time
 
-from harness import client, install
+from harness import client, install, proc
 
 PARTITIONS = 3
 WRITERS = ("default", "idempotent", "transactional")
@@ -38,9 +40,9 @@ Event = collections.namedtuple("Event", "at kind details")
 class History:
     """One client's program, and the events of each of its roles."""
 
-    def __init__(self, servers, bootstrap, name, command):
-        self.name, self.events, self.succeeded_at = name, {role: [] for role in ROLES}, dict.fromkeys(ROLES, 0)
-        self.program = servers.program(name, [*command, bootstrap, name, ",".join(ROLES)], split_stderr=True)
+    def __init__(self, servers, bootstrap, name, command, roles=ROLES):
+        self.name, self.events, self.succeeded_at = name, {role: [] for role in roles}, dict.fromkeys(roles, 0)
+        self.program = servers.program(name, [*command, bootstrap, name, ",".join(roles)], split_stderr=True)
 
     def idle_roles(self, since):
         """Reads the new events. Returns the roles that have had no success after that time."""
@@ -83,14 +85,15 @@ class Table:
     def judge(self, history, bootstrap):
         # (topic, partition, offset) -> the time from which a reader could expect that record.
         readable = {}
-        for role in WRITERS:
-            log = list(client.read_committed(bootstrap, f"{history.name}-{role}"))
+        for role in history.events.keys() & WRITERS:
+            log = [one for one in client.read_committed(bootstrap, f"{history.name}-{role}") if one.value()]
             self._judge_writer(history, role, log)
             sent, acked = history.times(role, "sent"), history.times(role, "acked")
             if role != "default":
                 readable |= {(one.topic(), one.partition(), one.offset()): acked.get(number := int(one.value()),
                                                                                      sent[number]) for one in log}
-        self._judge_reader(history, readable)
+        if "group" in history.events:
+            self._judge_reader(history, readable)
         for role, events in history.events.items():
             for at, kind, details in events:
                 if kind in ("failed", "error") and self.starts[0] <= at <= self.end:
@@ -141,6 +144,17 @@ class Table:
             highest[place[:2]] = max(highest[place[:2]], place[2])
         for place in readable.keys() - seen:
             self.cell(row, readable[place])["lost"] += 1
+
+
+def wait_for_progress(running, timeout, excused=()):
+    """Waits until each role that is not excused has had a success, or for that long. Returns the idle ones."""
+    def idle():
+        return {role for history in running for role in history.idle_roles(since)}
+
+    since = time.time() + 1
+    with contextlib.suppress(proc.Failed):
+        proc.wait_until("all make progress", lambda: idle() <= {*excused}, timeout=timeout, every=0.2)
+    return idle()
 
 
 def render(cells):

@@ -12,7 +12,7 @@ import signal
 
 from harness import proc
 from harness.brokers import NODES, Cluster, connect
-from harness.network import Network
+from harness.network import CLIENTS, Network
 
 PORTS = {"PLAINTEXT": 9092, "CONTROLLER": 9093}
 THROTTLES = pathlib.Path("/sys/fs/cgroup/blkio")
@@ -69,6 +69,16 @@ class Disk:
     def hang(self):
         self.throttle(bytes_=2)
 
+    @contextlib.contextmanager
+    def frozen(self):
+        """Blocks every change to the file system, as before a snapshot. Unlike `hang`, this also blocks writes to the
+        page cache."""
+        proc.run(["fsfreeze", "--freeze", self.mount])
+        try:
+            yield
+        finally:
+            proc.run(["fsfreeze", "--unfreeze", self.mount])
+
 
 class NetworkedCluster(Cluster):
     """Three nodes with a network namespace each, on the machine's own disk."""
@@ -88,6 +98,11 @@ class NetworkedCluster(Cluster):
         for other in set(NODES) - {id_}:
             self.network.cut(id_, other)
             self.network.cut(other, id_)
+
+    def drop_all_packets(self, id_):
+        """Cuts the node off from the clients too. Its link stays up, so no sender gets an error."""
+        self.cut_off(id_)
+        self.network.cut(id_, CLIENTS)
 
     def heal(self):
         """Ends every fault, and launches the nodes that are down."""

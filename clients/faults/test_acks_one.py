@@ -15,7 +15,7 @@ import pytest
 from faults import leader_changes
 from faults.isolated import NetworkedCluster
 from harness import client, load, protocol
-from harness.brokers import NODES, REPLICATED
+from harness.brokers import NODES, QUICK_FAILURE_DETECTION, REPLICATED
 from harness.options import options, shortened
 
 pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.timed, pytest.mark.search]
@@ -56,7 +56,7 @@ class Workload:
     """A topic of which each node leads one partition, with its producers."""
 
     def __init__(self, servers):
-        self.cluster = NetworkedCluster(servers, REPLICATED).start()
+        self.cluster = NetworkedCluster(servers, REPLICATED | QUICK_FAILURE_DETECTION).start()
         self.topic = client.create_topic(self.cluster.bootstrap, "one", assignment=[[1, 2, 3], [2, 3, 1], [3, 1, 2]])
         client.wait_in_sync(self.cluster)
         self.producers = [Producer(servers, self.cluster, self.topic, name % len(NODES), name)

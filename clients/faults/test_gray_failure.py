@@ -1,8 +1,9 @@
 """Failures that end no process: a hanging or slow disk, a stopped process, and a node that its peers cannot reach.
 
-The victim leads two of six partitions and follows the other four. In the long form, leaders and ISRs must change
-within 3 s, and a client that gives up a request after 1 s must see no pause over 4 s. The short form only requires
-that Chronik reacts before Kafka's timeouts, which it sets to minutes. With `--broker kafka`, times are only printed.
+The victim leads two of six partitions and follows the other four. In the long form, with a failure timeout of 1.5 s,
+leaders and ISRs must change within 3 s, and a client that gives up a request after 1 s must see no pause over 4 s. With
+the default timeout, both may take 11 s longer. The short form only requires that Chronik reacts before Kafka's
+timeouts, which it sets to minutes. With `--broker kafka`, times are only printed.
 """
 
 import contextlib
@@ -16,7 +17,7 @@ import pytest
 from faults.isolated import IsolatedCluster
 from faults.probe import Probe, describe
 from harness import client, load, proc
-from harness.brokers import NODES
+from harness.brokers import NODES, QUICK_FAILURE_DETECTION
 from harness.marks import short_form
 from harness.options import options, shortened, sized
 
@@ -29,12 +30,15 @@ FAULTS = {
     "firewall": lambda cluster, victim: cluster.network.firewall(victim, "9092-9093"),
 }
 # A disk counts as slow only in comparison with the others, which is not reliable on a busy machine.
-SHORT_FORM = [("hanging disk", "follower"), ("stopped process", "controller"), ("firewall", "follower")]
+SHORT_FORM = [("hanging disk", "follower", "quick"), ("stopped process", "controller", "quick"),
+              ("firewall", "follower", "quick")]
+# The settings, and the seconds that they add to the limits.
+DETECTIONS = {"quick": (QUICK_FAILURE_DETECTION, 0), "default": ({}, 11)}
 
 
 @pytest.fixture
-def cluster(servers):
-    return IsolatedCluster(servers, sized(KAFKAS_TIMEOUTS, {})).start()
+def cluster(servers, detection):
+    return IsolatedCluster(servers, sized(KAFKAS_TIMEOUTS, {}) | DETECTIONS[detection][0]).start()
 
 
 @pytest.fixture
@@ -55,9 +59,9 @@ def rate(probes, seconds):
     return (sum(probe.acked for probe in probes) - before) / seconds
 
 
-@pytest.mark.parametrize(("fault", "role"), short_form(itertools.product(FAULTS, ("follower", "controller")),
-                                                       *SHORT_FORM))
-def test_other_nodes_take_over(cluster, probes, fault, role):
+@pytest.mark.parametrize(("fault", "role", "detection"),
+                         short_form(itertools.product(FAULTS, ("follower", "controller"), DETECTIONS), *SHORT_FORM))
+def test_other_nodes_take_over(cluster, probes, fault, role, detection):
     def is_replaced():
         with contextlib.suppress(OSError):
             return all(leader not in (victim, -1) and victim not in isr
@@ -78,11 +82,13 @@ def test_other_nodes_take_over(cluster, probes, fault, role):
     client.wait_in_sync(cluster)
     print(f"handover after {handover:.1f} s, longest pause {gap:.1f} s, then {degraded:.0f} of {normal:.0f} acks/s")
     if is_chronik and options.long:
-        assert handover <= 3 and gap <= 4
+        patience = DETECTIONS[detection][1]
+        assert handover <= 3 + patience and gap <= 4 + patience
         assert degraded >= normal / 2
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("detection", ["quick"])
 def test_no_leader_changes_while_processors_and_disks_are_busy(servers, cluster, probes):
     before = cluster.leader(), describe(cluster.nodes[1], probes[0].topic)
     write = 'while :; do dd if=/dev/zero of="$0" bs=1M count=16 conv=fsync status=none; done'

@@ -5,7 +5,6 @@ went wrong, and the longest stall. The table is kept in `target/histories`, so a
 next one also lists each figure that is worse than Kafka's. `histories.py` describes the clients' roles.
 """
 
-import contextlib
 import json
 import os
 import signal
@@ -16,6 +15,7 @@ from confluent_kafka import Producer
 from confluent_kafka.admin import NewTopic
 
 from faults import histories, leader_changes
+from faults.histories import wait_for_progress
 from faults.isolated import NetworkedCluster
 from harness import client, install, load, proc
 from harness.brokers import NODES, REPLICATED
@@ -38,17 +38,6 @@ def cluster(servers):
         # After each start, Kafka's optimizing compiler would take the processors from the clients.
         node.java_options = ["-XX:TieredStopAtLevel=1"]
     return made.start()
-
-
-def wait_for_progress(running, timeout, excused=()):
-    """Waits until each role that is not excused has had a success, or for that long. Returns the idle ones."""
-    def idle():
-        return {role for history in running for role in history.idle_roles(since)}
-
-    since = time.time() + 1
-    with contextlib.suppress(proc.Failed):
-        proc.wait_until("all make progress", lambda: idle() <= {*excused}, timeout=timeout, every=0.2)
-    return idle()
 
 
 def is_promised(key, count):

@@ -49,6 +49,8 @@ SLOW_KAFKA = re.compile(r"^.*(Exceptionally slow controller event|controller eve
                         re.MULTILINE)
 # On a saturated machine, a healthy node must not be taken for a failed one.
 SLOW_FAILURE_DETECTION = {"chronik.failure.timeout.ms": 15_000}
+# With this, a pause or a cut of a few seconds changes leaders.
+QUICK_FAILURE_DETECTION = {"chronik.failure.timeout.ms": 1500}
 
 
 def write_properties(path, properties):

@@ -13,6 +13,7 @@ import time
 import pytest
 
 from harness import client, proc
+from harness.brokers import QUICK_FAILURE_DETECTION
 from harness.options import shortened
 from tiered import tiering
 from volumes.devices import Spec, cluster_on_devices, metrics
@@ -74,6 +75,8 @@ def take_sample(cluster, topics, producers):
 @pytest.fixture(scope="module")
 def cluster(module_servers):
     settings = tiering.BROKER | tiering.folder(module_servers) | {"log.cleaner.backoff.ms": 1000}
+    # No disk may count as degraded even with a short timeout.
+    settings |= QUICK_FAILURE_DETECTION
     made, _ = cluster_on_devices(module_servers, 3, SPEC, settings)
     for node in made.nodes.values():
         node.with_console()

@@ -81,6 +81,8 @@ pub(crate) struct Registration {
     /// The time, in ms of [`Env::elapsed`], before which the controller cannot have fenced this broker for missing
     /// heartbeats.
     unfenced_until: AtomicU64,
+    /// The time, in ms of [`Env::elapsed`], by which the next heartbeat should have been answered.
+    answer_due: AtomicU64,
     /// The committed metadata end offset in the last heartbeat response that came while the heartbeat was overdue, or
     /// while [`Cluster::is_returning`] was true. Until the metadata is loaded up to this offset, the broker may have
     /// been fenced without knowing.
@@ -101,6 +103,7 @@ impl Default for Registration {
         Registration {
             epoch: AtomicI64::new(-1),
             unfenced_until: AtomicU64::new(0),
+            answer_due: AtomicU64::new(0),
             fenced_before: AtomicI64::new(0),
             returning_until: AtomicU64::new(0),
             session_end: AtomicU64::new(0),
@@ -439,19 +442,25 @@ impl Cluster {
             self.registration.fenced_before.fetch_max(metadata_end.0, Ordering::AcqRel);
         }
         let session_end = (sent.as_millis() as u64).saturating_add(self.options.session_timeout_ms);
-        // The controller measures a broker's silence in ticks, and the first and last may be partial, so subtract two.
-        let early = failure_timeout.map(|timeout| {
+        let (until, answer_due) = failure_timeout.map_or((session_end, session_end), |timeout| {
             let heard = self.quorum.last_majority_contact().map_or(sent, |contact| contact.min(sent));
-            (heard + timeout.saturating_sub(tick_interval(timeout) * 2)).as_millis() as u64
+            let tick = tick_interval(timeout);
+            // The controller measures a broker's silence in ticks, and the first and last may be partial, so subtract
+            // two.
+            let until = heard + timeout.saturating_sub(tick * 2);
+            // The next heartbeat is sent after one tick, and its answer gets three quarters of another.
+            let answer_due = heard + tick * 7 / 4;
+            (session_end.min(until.as_millis() as u64), answer_due.as_millis() as u64)
         });
         self.registration.session_end.fetch_max(session_end, Ordering::AcqRel);
-        let until = early.map_or(session_end, |early| early.min(session_end));
         self.registration.unfenced_until.store(until, Ordering::Release);
+        self.registration.answer_due.store(answer_due.min(until), Ordering::Release);
     }
 
     /// Notes that the controller has fenced this broker, or is about to.
     pub(crate) fn note_fencing(&self) {
         self.registration.unfenced_until.store(0, Ordering::Release);
+        self.registration.answer_due.store(0, Ordering::Release);
     }
 
     /// Whether no controller has answered a heartbeat as unfenced for `broker.session.timeout.ms`.
@@ -476,10 +485,7 @@ impl Cluster {
 
     /// Whether the heartbeat after the last accepted one should have been answered by `now`.
     pub(crate) fn is_heartbeat_late(&self, now: Duration) -> bool {
-        // A heartbeat is sent every tick. The next response is overdue four ticks after the last accepted heartbeat was
-        // sent, and late 2.25 ticks before that.
-        let margin = self.failure_timeout().map_or(Duration::ZERO, |timeout| tick_interval(timeout) * 9 / 4);
-        (now + margin).as_millis() as u64 >= self.registration.unfenced_until.load(Ordering::Acquire)
+        now.as_millis() as u64 >= self.registration.answer_due.load(Ordering::Acquire)
     }
 
     pub(crate) fn is_heartbeat_overdue(&self) -> bool {

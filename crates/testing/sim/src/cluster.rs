@@ -13,7 +13,7 @@ use crate::invariants::{Invariants, mirror, tiered};
 use crate::journal;
 use crate::network::Network;
 use crate::node::{Death, SimNode};
-use crate::plan::Plan;
+use crate::plan::{self, Plan};
 use crate::world::{CLIENTS, Life, Step, World};
 
 /// Steps after which a run that does not settle has failed.
@@ -192,7 +192,10 @@ impl Cluster {
     ///
     /// # Errors
     /// The plan is invalid.
-    pub fn on(world: &World, network: Network, plan: Plan) -> Result<Cluster> {
+    pub fn on(world: &World, network: Network, mut plan: Plan) -> Result<Cluster> {
+        if plan::has_quick_failover(world) {
+            plan.fail_over_quickly();
+        }
         let mut nodes = SortedMap::new();
         for of in &plan.nodes {
             nodes.insert(of.id, SimNode::new(world, &network, &plan, of)?);

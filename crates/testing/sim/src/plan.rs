@@ -1,5 +1,7 @@
 //! The layout of a simulated cluster: its nodes, their roles in the quorum, and their configuration.
 
+use std::time::Duration;
+
 use chronik_broker::storage::InitialVoters;
 use chronik_raft::{DirectoryId, Endpoints, KRaftVersionRange, ReplicaKey, Voter, VoterSet};
 use chronik_types::{NodeId, SortedMap};
@@ -51,7 +53,21 @@ pub fn host(node: NodeId) -> Host {
     format!("n{node}").into()
 }
 
+/// A short `chronik.failure.timeout.ms`, with which a pause or a cut of a few seconds changes leaders.
+pub const QUICK_FAILOVER: Duration = Duration::from_millis(1500);
+
+/// Whether this seed's clusters have [`QUICK_FAILOVER`]. The other half of the seeds has the default.
+pub fn has_quick_failover(world: &World) -> bool {
+    world.seed().is_multiple_of(2)
+}
+
 impl Plan {
+    /// Sets the failure timeout to [`QUICK_FAILOVER`], unless the plan has one.
+    pub fn fail_over_quickly(&mut self) {
+        let key = "chronik.failure.timeout.ms".to_owned();
+        self.common.entry(key).or_insert_with(|| QUICK_FAILOVER.as_millis().to_string());
+    }
+
     /// A cluster of one node, which formats its own directory when it first starts.
     pub fn single() -> Plan {
         let directory = Uuid::nil();

@@ -76,7 +76,7 @@ keys! { OWN, Broker;
         "Directory for the journals, on a device of their own; unset keeps each journal in its log directory.";
     "chronik.log.dirs.lost", List = "", Texts, Low, ReadOnly, public, Acts,
         "Ids of log directories that are lost for good: partitions that had no other copy start again empty.";
-    "chronik.failure.timeout.ms", Int = "1500", Min(0), Medium, ReadOnly, public, Acts,
+    "chronik.failure.timeout.ms", Int = "10000", Min(0), Medium, ReadOnly, public, Acts,
         "How long a disk may hang, or a node be silent or unreachable, before failover; 0 uses only Kafka's timeouts.";
     "chronik.disk.slow.ms", Int = "200", Min(0), Medium, ReadOnly, public, Acts,
         "Sync time above which a disk hands over its partitions, if other brokers sync much faster; 0 disables it.";

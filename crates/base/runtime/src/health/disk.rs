@@ -7,14 +7,16 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use super::Assessment;
+use super::{Assessment, tick_interval};
 
 /// A degraded directory is slower than the other brokers' by at least this factor.
 const PEER_FACTOR: u32 = 4;
-/// A sync that takes this many failure timeouts counts as hung, regardless of the other brokers.
-const HANG_TIMEOUTS: u32 = 10;
-/// How long a degraded directory must stay fast before it recovers, in failure timeouts: initially, and at most.
-const RECOVERY_TIMEOUTS: (u32, u32) = (2, 128);
+/// A sync that takes this many ticks longer than the failure timeout counts as hung, regardless of the other brokers.
+const HANG_TICKS: u32 = 54;
+/// A directory still counts as hanging for this many ticks after the sync has returned.
+const HANG_MEMORY_TICKS: u32 = 6;
+/// How long a degraded directory must stay fast before it recovers, in ticks: initially, and at most.
+const RECOVERY_TICKS: (u32, u32) = (12, 768);
 /// A fault counts as a relapse if it follows the last recovery within this many times the recovery time.
 const RELAPSE_FACTOR: u32 = 10;
 
@@ -79,6 +81,7 @@ impl DiskMonitor {
         assessment: Option<&Assessment>,
     ) {
         let DiskThresholds { failure_timeout: timeout, slow } = self.thresholds;
+        let tick = tick_interval(timeout);
         self.now += step;
         self.recent.push_back((self.now, latency));
         while self.recent.pop_front_if(|(at, _)| *at + timeout < self.now).is_some() {}
@@ -86,8 +89,8 @@ impl DiskMonitor {
         let peers = assessment.and_then(|assessment| assessment.peer_sync_latency);
         let is_outlier = latency > peers.unwrap_or_default() * PEER_FACTOR;
         let is_slow = peers.is_some() && is_outlier && slow.is_some_and(|slow| latency > slow);
-        let hangs =
-            assessment.is_some() && is_outlier && latency >= timeout || latency >= timeout * HANG_TIMEOUTS;
+        let hangs = assessment.is_some() && is_outlier && latency >= timeout
+            || latency >= timeout + tick * HANG_TICKS;
         self.slow_since = is_slow.then(|| self.slow_since.unwrap_or(self.now));
         if hangs || latency >= timeout && self.fault() == Some(DiskFault::Hanging) {
             self.last_hang = Some(self.now);
@@ -101,16 +104,17 @@ impl DiskMonitor {
         } else if hangs || self.slow_since.is_some_and(|since| self.now >= since + timeout) {
             let is_relapse =
                 self.recovered_at.is_some_and(|at| self.now < at + self.recovery_time * RELAPSE_FACTOR);
-            let (first, most) = RECOVERY_TIMEOUTS;
+            let (first, most) = RECOVERY_TICKS;
             self.recovery_time =
-                if is_relapse { (self.recovery_time * 2).min(timeout * most) } else { timeout * first };
+                if is_relapse { (self.recovery_time * 2).min(tick * most) } else { tick * first };
             self.is_degraded = true;
         }
     }
 
     /// Returns why the directory is degraded, or `None` if it is not.
     pub fn fault(&self) -> Option<DiskFault> {
-        let hangs = self.last_hang.is_some_and(|at| self.now < at + self.thresholds.failure_timeout);
+        let memory = tick_interval(self.thresholds.failure_timeout) * HANG_MEMORY_TICKS;
+        let hangs = self.last_hang.is_some_and(|at| self.now < at + memory);
         self.is_degraded.then_some(if hangs { DiskFault::Hanging } else { DiskFault::Slow })
     }
 
@@ -171,6 +175,19 @@ mod tests {
         assert_eq!(observe(&mut monitor(), 1, 5000, Some(4000)), None);
         assert_eq!(observe(&mut monitor(), 1, 5000, None), None);
         assert_eq!(observe(&mut monitor(), 1, 15_000, None), Some(DiskFault::Hanging));
+    }
+
+    #[test]
+    fn a_patient_timeout_sits_out_a_freeze_and_does_not_delay_the_recovery() {
+        let slow = Some(Duration::from_millis(200));
+        let patient = || DiskMonitor::new(DiskThresholds { failure_timeout: Duration::from_secs(10), slow });
+        let mut disk = patient();
+        for tick in 1..40 {
+            assert_eq!(observe(&mut disk, 1, tick * 250, Some(2)), None);
+        }
+        assert_eq!(observe(&mut disk, 1, 10_000, Some(2)), Some(DiskFault::Hanging));
+        assert_eq!(observe(&mut disk, 12, 2, Some(2)), None);
+        assert_eq!(observe(&mut patient(), 1, 23_500, None), Some(DiskFault::Hanging));
     }
 
     #[test]

@@ -11,15 +11,19 @@ mod reports;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use chronik_types::lock::Mutex;
 use chronik_types::{NodeId, SortedSet};
-use parking_lot::Mutex;
 
 pub use disk::{DiskFault, DiskMonitor, DiskThresholds};
 pub use reports::{Assessment, Report, Reports};
 
+/// The longest [`tick_interval`]. Handovers, roll calls and a leader's doubt all wait for a heartbeat, and must not slow
+/// down with a patient timeout.
+const TICK_MAX: Duration = Duration::from_millis(250);
+
 /// How often nodes send heartbeats and check each other, for this `chronik.failure.timeout.ms`.
 pub fn tick_interval(failure_timeout: Duration) -> Duration {
-    (failure_timeout / 6).max(Duration::from_millis(1))
+    (failure_timeout / 6).clamp(Duration::from_millis(1), TICK_MAX)
 }
 
 /// The network faults for which a broker reports its replicas as unavailable, so that the other replicas take over.

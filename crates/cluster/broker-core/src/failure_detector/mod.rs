@@ -1,8 +1,8 @@
 //! Detects failures that leave the process running, and gets the broker's partitions handed over: hung or slow disks
 //! ([`disks`]) and unreachable brokers ([`peers`]). Also drives the quorum's detection of silent nodes.
 //!
-//! The detector ticks six times per `chronik.failure.timeout.ms`. It does not move partitions itself: the broker
-//! reports the affected replicas as unavailable, as for a full disk, and the controller elects new leaders. See
+//! The detector runs once per [`tick_interval`]. It does not move partitions itself: the broker reports the affected
+//! replicas as unavailable, as for a full disk, and the controller elects new leaders. See
 //! docs/design/failure-detection.md for the reasoning.
 
 mod disks;

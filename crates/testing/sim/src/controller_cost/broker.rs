@@ -23,7 +23,7 @@ use crate::plan::{BROKER_PORT, CLUSTER_ID, host};
 use crate::world::{EPOCH_MS, Life, World};
 
 /// The default of `chronik.failure.timeout.ms`, which sets the interval of heartbeats.
-const FAILURE_TIMEOUT: Duration = Duration::from_millis(1500);
+const FAILURE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause of a broker that waits for a decision of the controller.
 const BACKOFF: Duration = Duration::from_millis(50);
 const FETCH_WAIT_MS: i32 = 500;

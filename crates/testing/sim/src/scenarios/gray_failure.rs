@@ -1,7 +1,8 @@
 //! Failures that leave the process running, with Kafka's default timeouts: a hung or slow disk, a frozen process, a
-//! broker that no node can connect to, or a follower cut off from one leader. Within seconds, the faulty node must lose
-//! the leaderships and ISR memberships that the fault affects. Healthy nodes must keep theirs. The faulty node must
-//! later recover on its own. If all disks are slow, nothing may change.
+//! broker that no node can connect to, or a follower cut off from one leader. Soon after the failure timeout, the
+//! faulty node must lose the leaderships and ISR memberships that the fault affects. Healthy nodes must keep theirs.
+//! The faulty node must later recover on its own. If all disks are slow, nothing may change. With the default timeout,
+//! nothing may change either if a fault ends within six seconds.
 
 use std::time::Duration;
 
@@ -13,11 +14,11 @@ use super::cluster::{SETTLE_MAX, is_fully_replicated};
 use super::workload;
 use crate::clients::records::Oracle;
 use crate::cluster::{Cluster, Repair, Tally};
-use crate::plan::Plan;
+use crate::plan::{Plan, QUICK_FAILOVER, has_quick_failover, host};
 use crate::world::World;
 
-/// The deadline for moving leadership and shrinking the ISRs.
-const HANDOVER_MAX: Duration = Duration::from_secs(3);
+/// The longest fault that the default timeout must sit out.
+const HICCUP_MAX: Duration = Duration::from_secs(6);
 /// The deadline for every partition to accept records again. Clients time out after 4 s, and may retry the failed node
 /// once.
 const RECORDS_MAX: Duration = Duration::from_secs(20);
@@ -54,6 +55,9 @@ pub fn run(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
             // A broker that started alone switches to fast heartbeats only after one slow interval.
             cluster
                 .run_for(Duration::from_secs(2) + world.duration(Duration::ZERO, Duration::from_secs(1)))?;
+            if !has_quick_failover(world) {
+                sit_out_hiccup(cluster)?;
+            }
             match fault {
                 Fault::AllSlow => slow_down_all(cluster),
                 Fault::CutFromOneLeader => cut_follower(cluster),
@@ -61,6 +65,38 @@ pub fn run(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
             }
         },
     )
+}
+
+/// Returns the deadline for moving leadership and shrinking the ISRs. With the default timeout, the quorum replaces a
+/// silent controller first, and the new one gives each broker a whole session.
+fn handover_max(cluster: &Cluster) -> Duration {
+    if has_quick_failover(&cluster.world) { QUICK_FAILOVER * 2 } else { Duration::from_secs(14) }
+}
+
+fn sit_out_hiccup(cluster: &mut Cluster) -> Result<()> {
+    let world = cluster.world.clone();
+    let before = cluster.partitions();
+    let all = cluster.alive();
+    let Some(victim) = world.pick(&all) else { return Ok(()) };
+    let lasts = world.duration(HICCUP_MAX / 2, HICCUP_MAX * 3 / 2).min(HICCUP_MAX);
+    match world.below(3) {
+        0 => cluster.hang_disk(victim, lasts),
+        1 => {
+            cluster.set_paused(victim, true);
+            cluster.repair_in(lasts, Repair::Resume(victim));
+        }
+        _ => {
+            for other in all.into_iter().filter(|id| *id != victim) {
+                cluster.network.cut(&host(victim), &host(other));
+                cluster.network.cut(&host(other), &host(victim));
+            }
+            cluster.repair_in(lasts, Repair::Network);
+        }
+    }
+    cluster.run_for(HICCUP_MAX * 2)?;
+    let after = cluster.partitions();
+    ensure!(after == before, "a fault of n{victim} for {lasts:?} has changed {before:?} to {after:?}");
+    Ok(())
 }
 
 fn fail_one(cluster: &mut Cluster, records: &Oracle, fault: Fault) -> Result<()> {
@@ -72,8 +108,9 @@ fn fail_one(cluster: &mut Cluster, records: &Oracle, fault: Fault) -> Result<()>
     };
     let Some(victim) = victim else { return Ok(()) };
     let began = cluster.world.now();
+    let handover_max = handover_max(cluster);
     match fault {
-        Fault::Hang => cluster.hang_disk(victim, HANDOVER_MAX + RECORDS_MAX),
+        Fault::Hang => cluster.hang_disk(victim, handover_max + RECORDS_MAX),
         Fault::Slow => cluster.delay_disk(victim, SLOW_BY),
         Fault::Pause => cluster.set_paused(victim, true),
         _ => cluster.firewall(victim),
@@ -85,7 +122,7 @@ fn fail_one(cluster: &mut Cluster, records: &Oracle, fault: Fault) -> Result<()>
             && (fault == Fault::Firewall || !partition.isr.contains(&victim))
     };
     let has_handed_over = |cluster: &Cluster| cluster.partitions().iter().all(is_out_of_the_way);
-    cluster.run_until(began + HANDOVER_MAX, has_handed_over)?;
+    cluster.run_until(began + handover_max, has_handed_over)?;
     ensure!(has_handed_over(cluster), "{fault:?}: n{victim} is still in the way: {:?}", cluster.partitions());
     let acked = records.acked_by_partition();
     let all_take_records =
@@ -115,7 +152,7 @@ fn cut_follower(cluster: &mut Cluster) -> Result<()> {
     cluster.network.cut(&cluster.nodes[&follower].machine.host, &cluster.nodes[&leader].machine.host);
     cluster.tally.cuts += 1;
     let has_left = |cluster: &Cluster| !cluster.partitions()[0].isr.contains(&follower);
-    cluster.expect_within(HANDOVER_MAX * 2, "the follower is out of the way", has_left)?;
+    cluster.expect_within(handover_max(cluster) * 2, "the follower is out of the way", has_left)?;
     ensure!(cluster.partitions()[0].leader == leader, "n{leader} was replaced, although all others reach it");
     cluster.heal()
 }
@@ -126,7 +163,7 @@ fn slow_down_all(cluster: &mut Cluster) -> Result<()> {
     for id in &all {
         cluster.delay_disk(*id, SLOW_BY);
     }
-    cluster.run_for(HANDOVER_MAX * 3)?;
+    cluster.run_for(handover_max(cluster) * 3)?;
     ensure!(
         cluster.partitions() == before,
         "all disks are slow, and {before:?} is now {:?}",

@@ -23,7 +23,7 @@ use crate::clients::records::Oracle;
 use crate::cluster::{Cluster, Repair, Tally};
 use crate::journal;
 use crate::node::Death;
-use crate::plan::{Plan, host};
+use crate::plan::{Plan, has_quick_failover, host};
 use crate::world::World;
 
 const MS: Duration = Duration::from_millis(1);
@@ -136,6 +136,8 @@ impl Run {
         others.retain(|id| *id != leader);
         let now = world.now();
         let mut excuse = |beyond| self.excused.push(now.saturating_sub(LAG_MAX)..now + beyond);
+        // A fault must last until the leader has been replaced.
+        let patience = if has_quick_failover(&world) { Duration::ZERO } else { 7500 * MS };
         let lasts = world.duration(2000 * MS, 3500 * MS);
         match world.below(6) {
             0 => return self.assign([&others[..], &[leader]].concat()),
@@ -153,16 +155,20 @@ impl Run {
             4 => {
                 excuse(50 * MS);
                 self.cluster.set_paused(leader, true);
-                self.cluster.repair_in(lasts, Repair::Resume(leader));
+                self.cluster.repair_in(patience + lasts, Repair::Resume(leader));
             }
             _ => {
                 excuse(500 * MS);
+                if !patience.is_zero() {
+                    // The cut outlasts the session timeout, after which the leader stops holding its responses.
+                    self.excused.push(now..now + patience + lasts * 3 / 2 + 2000 * MS);
+                }
                 journal::note(&format!("n{leader} is cut off from the other nodes"));
                 for other in self.cluster.nodes.keys().filter(|id| **id != leader) {
                     self.cluster.network.cut(&host(leader), &host(*other));
                     self.cluster.network.cut(&host(*other), &host(leader));
                 }
-                self.cluster.repair_in(lasts * 3 / 2, Repair::Network);
+                self.cluster.repair_in(patience + lasts * 3 / 2, Repair::Network);
             }
         }
         self.cluster.expect_within(SETTLE_MAX, "another leader", |cluster| !cluster.is_in_sync(leader))?;
