@@ -10,10 +10,10 @@ use std::time::Duration;
 use chronik_client::peers::Purpose;
 use chronik_config::{BrokerConfig, NoOverrides, NodeConfig};
 use chronik_metadata::cluster::{ClusterState, InternalTopic};
+use chronik_types::lock::Mutex;
 use chronik_types::{ErrorCode, NodeId, PartitionIndex, SortedMap, SortedSet, TopicPartition};
 use chronik_wire::messages::CreateTopicsRequest;
 use chronik_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use parking_lot::Mutex;
 
 use super::Coordinators;
 use crate::cluster::Cluster;
@@ -216,15 +216,12 @@ impl CoordinatorTopics {
     }
 
     /// Returns the replication factor to create the topic with. The default factor is capped at the number of brokers
-    /// in two cases: the controller will add replicas later (`MaintainInternalTopics`), or the cluster has one broker
-    /// and one controller. A factor that is set in the file is never lowered.
+    /// only if the controller will add replicas later (`MaintainInternalTopics`), which a separate controller does not.
+    /// A factor that is set in the file is never lowered.
     fn replication_factor(&self, topic: CoordinatorTopic, configured: u16) -> i16 {
         let state = &self.cluster.image().state;
-        let voters = self.cluster.quorum.voter_ids();
-        let grows = voters.iter().any(|id| state.broker(*id).is_some());
-        let is_alone = voters.len() == 1 && state.brokers().len() == 1;
-        let may_lower =
-            (grows || is_alone) && !self.cluster.file.contains_key(topic.replication_factor_key());
+        let grows = self.cluster.quorum.voter_ids().iter().any(|id| state.broker(*id).is_some());
+        let may_lower = grows && !self.cluster.file.contains_key(topic.replication_factor_key());
         let most = if may_lower { state.brokers().len().max(1) } else { usize::MAX };
         usize::from(configured).min(most) as i16
     }
