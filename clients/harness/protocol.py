@@ -247,9 +247,11 @@ def _crc_entry(crc):
 _CRC_TABLE = [_crc_entry(byte) for byte in range(256)]
 
 
-def batch(records, timestamp, producer=(-1, -1, -1), attributes=0, compress=bytes, headers=None, step_ms=0):
+def batch(records, timestamp, producer=(-1, -1, -1), attributes=0, compress=bytes, headers=None, step_ms=0,
+          max_timestamp=None):
     """A record batch of (key, value) pairs; `producer` is id, epoch and first sequence. Each record has the
-    `headers`, and is `step_ms` later than the one before."""
+    `headers`, and is `step_ms` later than the one before. The header claims `max_timestamp`, by default the first
+    record's timestamp."""
     def sized(data):
         return b"\x01" if data is None else varint(2 * len(data)) + data
 
@@ -257,8 +259,8 @@ def batch(records, timestamp, producer=(-1, -1, -1), attributes=0, compress=byte
     tail = varint(2 * len(headers)) + b"".join(sized(name) + sized(value) for name, value in headers.items())
     body = b"".join(sized(b"\0" + varint(2 * delta * step_ms) + varint(2 * delta) + sized(key) + sized(value) + tail)
                     for delta, (key, value) in enumerate(records))
-    checked = struct.pack(">hiqqqhii", attributes, len(records) - 1, timestamp, timestamp, *producer,
-                          len(records)) + compress(body)
+    checked = struct.pack(">hiqqqhii", attributes, len(records) - 1, timestamp, max_timestamp or timestamp,
+                          *producer, len(records)) + compress(body)
     crc = 0xffffffff
     for byte in checked:
         crc = crc >> 8 ^ _CRC_TABLE[(crc ^ byte) & 0xff]
