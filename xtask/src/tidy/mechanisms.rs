@@ -1,5 +1,6 @@
 //! Checks that shared mechanisms are not reimplemented: only the client builds Fetch, Produce and ListOffsets requests,
-//! only `Backoff` implements exponential backoff, and ordered maps come from `chronik_types`.
+//! only `Backoff` implements exponential backoff, and ordered maps come from `chronik_types`. Code that can reach a log
+//! waits for a disk only through `Disk` and the locks of `chronik_types`, which keep a thread for the other connections.
 //!
 //! The quorum and the replica fetcher are exempt, because they have their own protocols. So is a mirror: it fetches
 //! like a replica, and forwards a batch once, leaving retries to the producer. The simulation, its operator, the
@@ -32,6 +33,24 @@ const DOUBLERS: [&str; 3] =
 /// The crates that may use the standard library's B-trees, because they do not depend on `types`.
 const B_TREES: [&str; 3] = ["crates/base/os/", "crates/protocol/codegen/", "crates/testing/sim-world/"];
 
+/// The code that can reach a log from a thread that serves connections.
+const SERVING: [&str; 7] = [
+    "crates/base/runtime/",
+    "crates/storage/log/",
+    "crates/storage/tier/",
+    "crates/cluster/",
+    "crates/services/",
+    "crates/node/broker/",
+    "crates/node/rest/",
+];
+/// The ways to wait that bypass `chronik_types::waiting`, each with its remedy.
+const UNGUARDED: [(&str, &str); 4] = [
+    ("parking_lot::", "use `chronik_types::lock`"),
+    ("Condvar", "await a `Wait`"),
+    ("PoisonError", "use `chronik_types::lock` in place of the standard library's locks"),
+    ("fs::", "use the node's `Disk`"),
+];
+
 pub fn check(repo: &Repo) -> Result<Vec<Finding>> {
     let mut findings = Vec::new();
     for file in repo.files_ending(".rs").filter(|file| file.starts_with("crates/") && !is_test_file(file)) {
@@ -50,6 +69,13 @@ pub fn check(repo: &Repo) -> Result<Vec<Finding>> {
             code.lines().enumerate().filter(|(_, line)| !is_among(&DOUBLERS) && doubles_pause(line))
         {
             findings.push(Finding::new(file, index + 1, "doubles a pause", "use `chronik_runtime::backoff`"));
+        }
+        for (word, remedy) in UNGUARDED.iter().filter(|_| is_among(&SERVING) && file.contains("/src/")) {
+            let starts_word = |at: &usize| !code[..*at].ends_with(char::is_alphanumeric);
+            if let Some(at) = code.match_indices(word).map(|(at, _)| at).find(starts_word) {
+                let problem = format!("`{word}` can block the last network thread while a disk hangs");
+                findings.push(Finding::new(file, line_of(code, at), problem, *remedy));
+            }
         }
         if let Some(at) = code.find("BTree")
             && !is_among(&B_TREES)

@@ -15,8 +15,8 @@
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
+use chronik_types::lock::Mutex;
 use chronik_types::{Millis, NodeId, SortedMap};
-use parking_lot::Mutex;
 
 use crate::env::Env;
 

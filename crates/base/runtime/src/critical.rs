@@ -7,9 +7,8 @@
 
 use std::cell::Cell;
 use std::ops::{Deref, DerefMut};
-use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use chronik_types::lock::{Mutex, MutexGuard};
 
 thread_local! {
     static DEPTH: Cell<usize> = const { Cell::new(0) };
@@ -37,11 +36,6 @@ impl<T> Critical<T> {
 
     pub fn lock(&self) -> Locked<'_, T> {
         Locked::new(self.state.lock())
-    }
-
-    /// Returns `None` if another thread holds the lock for longer than `timeout`.
-    pub fn try_lock_for(&self, timeout: Duration) -> Option<Locked<'_, T>> {
-        self.state.try_lock_for(timeout).map(Locked::new)
     }
 }
 
@@ -82,8 +76,7 @@ mod tests {
         let other = Critical::new(2);
         assert!(!is_inside());
         let first = one.lock();
-        assert!(one.try_lock_for(Duration::ZERO).is_none());
-        let second = other.try_lock_for(Duration::ZERO).unwrap();
+        let second = other.lock();
         drop(first);
         assert!(is_inside());
         drop(second);

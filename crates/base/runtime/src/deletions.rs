@@ -4,9 +4,9 @@
 //! Refused deletions that would lose users' data are remembered too, up to a limit. After a recovery of the quorum, the
 //! operator's review can thus list the deletions that are waiting for confirmation.
 
+use chronik_types::lock::Mutex;
 use chronik_types::permit::{Deletion, Extent, Permit, Reason, Trust};
 use chronik_types::{Name, PartitionIndex, SortedMap, TopicId};
-use parking_lot::Mutex;
 
 use crate::page::{Family, Page};
 

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use chronik_types::lock::Mutex;
 
 use crate::blocking;
 use crate::env::Env;

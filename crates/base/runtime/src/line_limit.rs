@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use chronik_types::lock::Mutex;
 
 /// The maximum number of lines per second.
 const LINES_MAX: u32 = 20;

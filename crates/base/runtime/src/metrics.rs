@@ -4,8 +4,8 @@
 
 use std::sync::Arc;
 
+use chronik_types::lock::Mutex;
 use chronik_types::{Name, NodeId, SortedMap};
-use parking_lot::Mutex;
 
 use crate::deletions::Deletions;
 pub use crate::page::{Counter, Family, Gauge, Labels, Metric, MetricType, Page, Reading, Value, write_all};

@@ -13,8 +13,8 @@ use std::pin::pin;
 use std::sync::OnceLock;
 use std::task::Poll;
 
+use chronik_types::lock::{Mutex, RwLock};
 use chronik_types::{Name, SortedSet};
-use parking_lot::{Mutex, RwLock};
 
 use crate::critical;
 use crate::env::Env;

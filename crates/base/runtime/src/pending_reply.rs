@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use chronik_types::ErrorCode;
-use parking_lot::Mutex;
+use chronik_types::lock::Mutex;
 
 use crate::wait::Wait;
 

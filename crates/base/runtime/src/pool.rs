@@ -9,8 +9,8 @@ use std::hash::{BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 
 use chronik_types::SortedMap;
+use chronik_types::lock::Mutex;
 use futures_channel::oneshot;
-use parking_lot::Mutex;
 
 use crate::fair_queue::{FairQueue, Key};
 use crate::owner::Owner;

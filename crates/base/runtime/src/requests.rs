@@ -7,10 +7,10 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use chronik_types::lock::Mutex;
 use chronik_types::{ErrorCode, SortedMap};
 use chronik_wire::api::APIS;
 use chronik_wire::{ApiKey, Response};
-use parking_lot::Mutex;
 
 use crate::page::{Family, MetricType, Page, Value};
 

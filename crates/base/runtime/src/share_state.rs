@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use chronik_types::lock::Mutex;
 use chronik_types::{Name, Offset, PartitionIndex, SortedMap};
-use parking_lot::Mutex;
 
 use crate::page::{Counter, Family, Page, write_all};
 

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use chronik_types::TopicPartition;
-use parking_lot::Mutex;
+use chronik_types::lock::Mutex;
 
 use crate::page::{Counter, Family, Gauge, Page, write_all};
 

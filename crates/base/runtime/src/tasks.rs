@@ -11,8 +11,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use chronik_types::lock::Mutex;
 use chronik_types::{ErrorCode, Name, SortedMap};
-use parking_lot::Mutex;
 
 use crate::current_task;
 use crate::env::{Env, OwnedTask, Task};

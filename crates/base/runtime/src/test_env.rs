@@ -5,7 +5,7 @@ use std::task::{Context, Waker};
 use std::time::Duration;
 
 use chronik_types::Millis;
-use parking_lot::Mutex;
+use chronik_types::lock::Mutex;
 
 use crate::env::{Blocking, Connecting, Destination, Env, OwnedTask, Task, Urgency};
 

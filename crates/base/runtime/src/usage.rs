@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
+use chronik_types::lock::Mutex;
 use chronik_types::{PartitionIndex, SortedMap, TopicId, TopicPartition};
-use parking_lot::Mutex;
 
 use crate::page::{Family, Page};
 

@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicI32, Ordering};
 use std::task::{Context, Poll};
 
 use chronik_types::ErrorCode;
+use chronik_types::lock::Mutex;
 use futures_util::task::AtomicWaker;
-use parking_lot::Mutex;
 
 use crate::env::Task;
 

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use chronik_types::ErrorCode;
-use parking_lot::Mutex;
+use chronik_types::lock::Mutex;
 
 use crate::owner::Party;
 use crate::wait::Wait;

@@ -11,10 +11,10 @@ use chronik_config::TopicConfig;
 use chronik_records::batch::{BatchError, Header, Validated};
 use chronik_replica::partition::Partition;
 use chronik_runtime::heavy::Meter;
+use chronik_types::lock::Mutex;
 use chronik_types::{ErrorCode, Millis, Name};
 use chronik_wire::messages::produce_response::PartitionProduceResponse;
 use futures_util::future::BoxFuture;
-use parking_lot::Mutex;
 
 /// A batch with one of these producer epochs and no producer id holds a service's own state. Produce refuses such
 /// batches for every topic, since a service may be enabled on any topic later.

@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::{Changes, run_until, until};
+use chronik_types::lock::Mutex;
 use chronik_types::{ErrorCode, Offset, PartitionIndex, SortedMap};
 use futures_util::future::{join, join_all};
-use parking_lot::Mutex;
 
 use crate::Error;
 use crate::fetch::{Fetched, Read};

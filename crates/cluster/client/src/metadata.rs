@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_runtime::wait::{Changes, Wait};
+use chronik_types::lock::Mutex;
 use chronik_types::{ErrorCode, LeaderEpoch, Name, NodeId, PartitionIndex, SortedMap, TopicId};
 use chronik_wire::messages::metadata_request::MetadataRequestTopic;
 use chronik_wire::messages::metadata_response::MetadataResponseTopic;
 use chronik_wire::messages::{MetadataRequest, MetadataResponse};
 use futures_util::future::BoxFuture;
-use parking_lot::Mutex;
 
 use crate::peers::{Channel, Peers, Purpose};
 use crate::route::{Broker, Leader, PartitionRef, Route, Routed, TopicRef};

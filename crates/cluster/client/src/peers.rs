@@ -16,6 +16,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use chronik_runtime::env::{Connecting, ConnectionError, Destination, Env, Link, Stage, Task};
 use chronik_runtime::tasks::Tasks;
+use chronik_types::lock::Mutex;
 use chronik_types::{ErrorCode, SortedMap};
 use chronik_wire::client::{
     NEGOTIATION_VERSION, PeerVersions, api_versions_request, correlation_id, decode_response, encode_request,
@@ -23,7 +24,6 @@ use chronik_wire::client::{
 use chronik_wire::messages::{ApiVersionsRequest, RequestMessage};
 use futures_util::future::BoxFuture;
 use futures_util::task::AtomicWaker;
-use parking_lot::Mutex;
 
 pub use crate::error::CallError;
 use crate::suspects::{self, SuspectedBrokers};

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_types::SortedMap;
-use parking_lot::Mutex;
+use chronik_types::lock::Mutex;
 
 use chronik_runtime::wait::{Changes, Wait};
 

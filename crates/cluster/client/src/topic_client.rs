@@ -10,9 +10,9 @@ use std::time::Duration;
 use chronik_runtime::backoff::Backoff;
 use chronik_runtime::env::Env;
 use chronik_runtime::wait::{run_until, until};
+use chronik_types::lock::Mutex;
 use chronik_types::{ErrorCode, NodeId, PartitionIndex, SortedMap, SortedSet, TopicId};
 use futures_util::future::{BoxFuture, join_all};
-use parking_lot::Mutex;
 
 use crate::Error;
 use crate::peers::{CallError, Channel, Peers, Purpose};

@@ -5,8 +5,8 @@ use std::fmt::Write;
 use std::sync::Arc;
 
 use chronik_raft::{Address, OTHER_HISTORY, is_top_level};
+use chronik_types::lock::Mutex;
 use chronik_types::{ErrorCode, SortedMap};
-use parking_lot::Mutex;
 
 /// The outcome of a request to another controller.
 #[derive(Clone, Debug, PartialEq, Eq)]

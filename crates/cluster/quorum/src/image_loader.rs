@@ -8,8 +8,8 @@ use std::sync::Arc;
 use chronik_metadata::image::{MetadataImage, Published};
 use chronik_runtime::env::{Env, Urgency};
 use chronik_runtime::wait::{Changes, Wait};
+use chronik_types::lock::Mutex;
 use chronik_types::{Name, Offset, SortedSet};
-use parking_lot::Mutex;
 
 /// The callback that applies the difference between an image and the previous one. Called in order, one call at a time.
 pub(crate) type Follow = Box<dyn Fn(&Published) + Send + Sync>;

@@ -54,7 +54,6 @@ use chronik_client::peers::Peers;
 use chronik_log::{CheckpointJob, Log, LogError};
 use chronik_metadata::image::{ImageBuilder, MetadataImage, Published};
 use chronik_raft::{Action, Event, QuorumDescription, QuorumState, Raft, Token};
-use chronik_runtime::blocking;
 use chronik_runtime::clocks::Clocks;
 use chronik_runtime::critical::{Critical, Locked};
 use chronik_runtime::env::Env;
@@ -82,8 +81,6 @@ use timer::Timer;
 /// The poll interval while a stopping leader waits for the other voters to acknowledge its resignation.
 const RESIGN_POLL_INTERVAL: Duration = Duration::from_millis(5);
 const RESIGN_POLLS_MAX: u32 = 40;
-/// How long a task may wait for the quorum's lock before the other tasks of its thread are moved to another.
-const LOCK_WAIT_MAX: Duration = Duration::from_millis(1);
 /// A voter that has not caught up for this long is down or hung.
 const VOTER_BEHIND_AFTER: Duration = Duration::from_secs(10);
 
@@ -262,11 +259,8 @@ impl Quorum {
         Ok(quorum)
     }
 
-    /// Locks the state. A large atomic change can hold the lock for a long time, so after a short wait this moves the
-    /// thread's other tasks to another thread before it blocks.
     fn lock(&self) -> Locked<'_, MemberState> {
-        let state = self.state.try_lock_for(LOCK_WAIT_MAX);
-        state.unwrap_or_else(|| blocking::in_place(&*self.env, || self.state.lock()))
+        self.state.lock()
     }
 
     /// Returns the current metadata image.

@@ -10,9 +10,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_client::peers::Purpose;
 use chronik_raft::{Address, Event, RaftRequest, RaftResponse, Records, RequestId, Token};
+use chronik_types::lock::Mutex;
 use chronik_types::{ErrorCode, Offset};
 use futures_util::task::AtomicWaker;
-use parking_lot::Mutex;
 
 use super::batches::read_batches;
 use super::messages::{Answering, Inbound, Sender, Served, ask};

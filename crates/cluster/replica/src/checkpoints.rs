@@ -10,10 +10,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use chronik_log::disk::{STEP_LOGS_MAX, map_parallel, scheduler, step_logs};
 use chronik_log::{CheckpointJob, LogError, Stamps};
+use chronik_types::lock::Mutex;
 use chronik_types::{Millis, Offset, PartitionIndex, TopicId, TopicPartition};
 use foldhash::fast::FixedState;
 use indexmap::IndexMap;
-use parking_lot::Mutex;
 
 use crate::data_dir::FEW_BARE_LOGS;
 use crate::dirs::Dir;

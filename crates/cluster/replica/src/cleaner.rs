@@ -19,9 +19,9 @@ use chronik_runtime::clocks::Clocks;
 use chronik_runtime::env::{Env, Urgency};
 use chronik_runtime::metrics::Metrics;
 use chronik_runtime::tasks::Tasks;
+use chronik_types::lock::Mutex;
 use chronik_types::permit::Reason;
 use chronik_types::{Millis, Offset, PartitionIndex, SortedMap, SortedSet, TopicId};
-use parking_lot::Mutex;
 
 use crate::catalog_rules::CatalogRules;
 use crate::checkpoints::Checkpoints;

@@ -16,8 +16,8 @@ use chronik_log::{Journal, LogBounds, LogDir, LogError};
 use chronik_runtime::blocking::{Steps, end_step};
 use chronik_runtime::env::{Env, Urgency};
 use chronik_runtime::wait::{Changes, Wait};
+use chronik_types::lock::Mutex;
 use chronik_types::{ErrorCode, Offset, PartitionIndex, SortedMap, SortedSet, TopicId, TopicPartition};
-use parking_lot::Mutex;
 use uuid::Uuid;
 
 use crate::settings::Settings;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use chronik_log::LogDir;
-use parking_lot::Mutex;
+use chronik_types::lock::Mutex;
 
 use crate::data_dir::DataDir;
 use crate::entries::Entries;

@@ -9,8 +9,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use chronik_log::disk::Disk;
+use chronik_types::lock::Mutex;
 use chronik_types::{Offset, TopicPartition};
-use parking_lot::Mutex;
 
 /// The most losses that a log directory remembers.
 const LOSSES_MAX: usize = 1000;

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use chronik_log::disk::scheduler::Work;
 use chronik_log::{COPY_STEP_BYTES, CopyPlan, FutureLog, LogError, MoveError};
 use chronik_types::Offset;
-use parking_lot::Mutex;
+use chronik_types::lock::Mutex;
 use uuid::Uuid;
 
 use crate::checkpoints::Checkpoints;

@@ -6,8 +6,8 @@
 
 use std::sync::Arc;
 
+use chronik_types::lock::{Mutex, RwLock};
 use chronik_types::{Millis, PartitionIndex, PartitionMap, TopicId};
-use parking_lot::{Mutex, RwLock};
 use slab::Slab;
 
 use crate::data_dir::DataDir;

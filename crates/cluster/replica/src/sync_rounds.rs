@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use chronik_log::{SyncJob, Synced};
 use chronik_types::Millis;
-use parking_lot::{Mutex, MutexGuard};
+use chronik_types::lock::{Mutex, MutexGuard};
 
 /// The two sync queues of a log directory. They are separate so that a small append never waits for a slow round of
 /// file syncs.

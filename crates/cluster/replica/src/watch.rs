@@ -9,10 +9,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use chronik_runtime::wait::Wait;
+use chronik_types::lock::Mutex;
 use chronik_types::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use foldhash::fast::FixedState;
 use indexmap::IndexSet;
-use parking_lot::Mutex;
 
 /// The high watermark in a fetch that does not wait for a higher one (KIP-1166).
 pub const NO_HIGH_WATERMARK: Offset = Offset(i64::MAX);

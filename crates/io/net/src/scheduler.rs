@@ -5,18 +5,21 @@
 //! form a *group*, which is a single task to tokio. Groups are bounded in size and time, and a busy thread lets only
 //! one task wait in a group, so that tokio spreads a load over its threads.
 //!
-//! A group may include one blocking job, such as a small sync. Its thread polls no socket meanwhile, and no other
-//! thread is woken to do so. If the thread gets stuck, a watchdog *dissolves* the group: its tasks move to other
-//! threads.
+//! A group may wait for a disk: in file operations, and in one blocking job such as a small sync. Its thread polls no
+//! socket meanwhile, and no other thread is woken to do so. If the thread gets stuck, a watchdog *dissolves* the group:
+//! its tasks move to other threads. At most half of tokio's threads wait like that. Any other first has a new thread
+//! take its place, so a disk that hangs stops only the tasks that use it.
 
+use std::cell::Cell;
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, Weak};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
 use async_task::Runnable;
 use chronik_runtime::env::{Blocking, Task};
+use chronik_types::waiting::Cause;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::task::coop;
@@ -32,14 +35,22 @@ const STUCK_AFTER: Duration = Duration::from_millis(40);
 
 thread_local! {
     static WORKER: Arc<Mutex<Worker>> = Worker::register();
+    /// Whether this thread is inside a call that has made it safe to block.
+    static MAY_BLOCK: Cell<bool> = const { Cell::new(false) };
 }
 static WORKERS: Mutex<Vec<Weak<Mutex<Worker>>>> = Mutex::new(Vec::new());
 static WATCHDOG: LazyLock<Thread> = LazyLock::new(|| {
     let started = thread::Builder::new().name("chronik-watch".to_owned()).spawn(watch);
     started.expect("a node that is starting can start a thread").thread().clone()
 });
-/// Whether a job blocks a thread of tokio. Only one may, so that a disk that hangs leaves tokio another thread.
-static IS_JOB_RUNNING: AtomicBool = AtomicBool::new(false);
+/// How many of tokio's threads are waiting for a disk without a thread in their place.
+static BLOCKED: AtomicUsize = AtomicUsize::new(0);
+
+/// Counts a thread in [`BLOCKED`] until it is dropped.
+struct Blocked(());
+
+/// Sets [`MAY_BLOCK`] until it is dropped. Holds the former value.
+struct MayBlock(bool);
 
 /// The scheduling state of one thread that runs or wakes tasks.
 struct Worker {
@@ -50,6 +61,8 @@ struct Worker {
     /// Whether a task may have yielded since the thread last parked. tokio keeps such a task where no other thread can
     /// take it, so a job that hangs would hold it up.
     has_yielded: bool,
+    /// Whether a group that this thread has submitted may be in tokio's LIFO slot, where no other thread can take it.
+    has_filled_slot: bool,
 }
 
 /// How much of its time a thread spends on tasks.
@@ -100,8 +113,8 @@ pub fn spawn(runtime: &Handle, task: Task) {
 
 /// Runs short blocking `work` on this thread once the tasks of the current group are idle. `work` runs immediately, as
 /// in [`block_in_place`], if the thread is busy, may have a yielded task, runs no group, or already has a job queued.
-/// `work` is passed to `elsewhere` if another job is blocking a thread when its turn comes, if the group has already
-/// run a job, or if the group is dissolved first.
+/// `work` is passed to `elsewhere` if no further thread may block when its turn comes, if the group has already run a
+/// job, or if the group is dissolved first.
 pub fn block_after_tasks(work: Blocking, elsewhere: impl FnOnce(Blocking) + Send + 'static) {
     let job = Job { work, elsewhere: Box::new(elsewhere) };
     let refused = WORKER.with(|worker| {
@@ -119,14 +132,52 @@ pub fn block_after_tasks(work: Blocking, elsewhere: impl FnOnce(Blocking) + Send
 
 /// Records that no yielded task waits for this thread. Call it from tokio's `on_thread_park`, which guarantees that.
 pub fn note_parked() {
-    WORKER.with(|worker| worker.lock().has_yielded = false);
+    WORKER.with(|worker| {
+        let mut worker = worker.lock();
+        (worker.has_yielded, worker.has_filled_slot) = (false, false);
+    });
 }
 
 /// Runs blocking `work` on this thread, and lets other threads run this thread's tasks meanwhile.
 pub fn block_in_place<T>(work: impl FnOnce() -> T) -> T {
-    WORKER.with(|worker| dissolve(worker));
+    WORKER.with(|worker| {
+        dissolve(worker);
+        // tokio wakes the yielded tasks when it hands over.
+        worker.lock().has_yielded = false;
+    });
+    let _may_block = MayBlock::enter();
     #[expect(clippy::disallowed_methods, reason = "the group's tasks are handed over too")]
     tokio::task::block_in_place(work)
+}
+
+/// The [hook](chronik_types::waiting::Hook) of tokio's threads. A file operation is usually quicker than handing the
+/// thread's tasks over, so it blocks the thread if the watchdog could free those tasks, and if enough threads remain.
+pub fn wait(cause: Cause, work: &mut dyn FnMut()) {
+    // A thread that is ending may still close files, when it has no thread-local values any more.
+    let prepare = |worker: &Arc<Mutex<Worker>>| (cause == Cause::File).then(|| prepare_to_block(worker))?;
+    let prepared = if MAY_BLOCK.get() { None } else { WORKER.try_with(prepare).ok() };
+    match prepared {
+        None => work(),
+        Some(Some(blocked)) => blocked.run(work),
+        Some(None) => block_in_place(work),
+    }
+}
+
+/// Leaves the thread's tasks where other threads can take them. Returns `None` if the thread must not block.
+fn prepare_to_block(worker: &Mutex<Worker>) -> Option<Blocked> {
+    let mut locked = worker.lock();
+    let Worker { wakes_into: Destination::Running(group), has_yielded: false, has_filled_slot, .. } =
+        &mut *locked
+    else {
+        return None;
+    };
+    let blocked = Blocked::count(&group.runtime)?;
+    if std::mem::take(has_filled_slot) {
+        let runtime = group.runtime.clone();
+        drop(locked);
+        wake_another_thread(&runtime);
+    }
+    Some(blocked)
 }
 
 fn schedule(runtime: &Handle, task: Runnable) {
@@ -154,6 +205,7 @@ fn schedule(runtime: &Handle, task: Runnable) {
         Destination::Running(_) | Destination::NewGroup => {
             // Under load tokio wakes the other threads by itself.
             let is_busy = locked.load.is_busy;
+            locked.has_filled_slot |= is_busy;
             drop(locked);
             submit(runtime, Group::of(runtime, task));
             if !is_busy {
@@ -164,6 +216,9 @@ fn schedule(runtime: &Handle, task: Runnable) {
 }
 
 fn submit(runtime: &Handle, group: Arc<Submitted>) {
+    // A runtime that is shutting down drops the group at once, which may close files. tokio cannot hand over if this is
+    // called by its driver.
+    let _may_block = MayBlock::enter();
     runtime.spawn(async move {
         let group = group.lock().take().expect("a group begins once");
         WORKER.with(|worker| run(worker, group));
@@ -200,14 +255,13 @@ fn run(worker: &Mutex<Worker>, group: Group) {
         match step {
             None => return worker.lock().load.add(in_tasks, now),
             Some(Step::Task(task)) => drop(task.run()),
-            Some(Step::Job(job)) if in_job.is_some() || IS_JOB_RUNNING.swap(true, Ordering::Acquire) => {
-                job.send_away();
-            }
-            Some(Step::Job(job)) => {
-                (job.work)();
-                IS_JOB_RUNNING.store(false, Ordering::Release);
-                in_job = Some(now.elapsed());
-            }
+            Some(Step::Job(job)) => match Blocked::count(&runtime).filter(|_| in_job.is_none()) {
+                Some(blocked) => {
+                    blocked.run(job.work);
+                    in_job = Some(now.elapsed());
+                }
+                None => job.send_away(),
+            },
         }
         now = Instant::now();
     }
@@ -257,6 +311,7 @@ impl Worker {
             began: None,
             load,
             has_yielded: false,
+            has_filled_slot: false,
         }));
         let mut workers = WORKERS.lock();
         workers.retain(|worker| worker.strong_count() > 0);
@@ -293,6 +348,38 @@ impl Worker {
     }
 }
 
+impl Blocked {
+    /// Returns `None` if half of the threads of `runtime` are blocked already.
+    fn count(runtime: &Handle) -> Option<Blocked> {
+        let most = runtime.metrics().num_workers() / 2;
+        let add = |count| (count < most).then_some(count + 1);
+        BLOCKED.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).ok().map(|_| Blocked(()))
+    }
+
+    fn run(self, work: impl FnOnce()) {
+        let _held = (self, MayBlock::enter());
+        work();
+    }
+}
+
+impl Drop for Blocked {
+    fn drop(&mut self) {
+        BLOCKED.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+impl MayBlock {
+    fn enter() -> MayBlock {
+        MayBlock(MAY_BLOCK.replace(true))
+    }
+}
+
+impl Drop for MayBlock {
+    fn drop(&mut self) {
+        MAY_BLOCK.set(self.0);
+    }
+}
+
 impl Load {
     fn add(&mut self, in_tasks: Duration, now: Instant) {
         self.in_tasks += in_tasks;
@@ -319,7 +406,6 @@ impl Job {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::AtomicUsize;
     use std::sync::mpsc;
 
     use tokio::runtime::{Builder, Runtime};
@@ -369,6 +455,32 @@ mod tests {
         hang();
         ticks.recv_timeout(WAIT_MAX).expect("the last free thread must not block too");
         drop(release);
+    }
+
+    #[test]
+    fn file_operations_and_locks_that_hang_leave_a_thread_for_other_tasks() {
+        let runtime = runtime();
+        let disk = Arc::new(Mutex::new(()));
+        let frozen = disk.lock();
+        let (report, reports) = mpsc::channel();
+        for cause in [Cause::File, Cause::Lock].repeat(8) {
+            let (disk, report) = (Arc::clone(&disk), report.clone());
+            let hanging = async move {
+                wait(cause, &mut || {
+                    report.send("hangs").unwrap();
+                    drop(disk.lock());
+                });
+            };
+            spawn(runtime.handle(), Box::pin(hanging));
+            assert_eq!(reports.recv_timeout(WAIT_MAX), Ok("hangs"));
+        }
+        let other = async move {
+            tokio::time::sleep(TIME_MAX).await;
+            report.send("runs").unwrap();
+        };
+        spawn(runtime.handle(), Box::pin(other));
+        assert_eq!(reports.recv_timeout(WAIT_MAX), Ok("runs"));
+        drop(frozen);
     }
 
     #[test]

@@ -12,9 +12,9 @@ use chronik_metadata::cluster::{Broker, ClusterState};
 use chronik_runtime::wait::Wait;
 use chronik_security::Principal;
 use chronik_telemetry::Instances;
+use chronik_types::lock::Mutex;
 use chronik_types::{BrokerEpoch, Name, NodeId};
 use chronik_wire::Listener;
-use parking_lot::Mutex;
 
 use crate::auth::login::Login;
 use crate::limits::pace::Pace;

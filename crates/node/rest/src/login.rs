@@ -16,9 +16,9 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use chronik_broker::{Credentials, HttpClient, Identification, LOGIN_REQUESTS_MAX, Node, Peer};
 use chronik_security::Principal;
+use chronik_types::lock::Mutex;
 use hyper::header::{self, HeaderValue};
 use hyper::http::request::Parts;
-use parking_lot::Mutex;
 
 use crate::reply::Reply;
 

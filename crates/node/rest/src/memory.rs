@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_broker::{Budget, Kept, Party};
+use chronik_types::lock::Mutex;
 use hyper::header::{self, HeaderValue};
-use parking_lot::Mutex;
 
 use crate::reply::Reply;
 

@@ -131,12 +131,17 @@ async fn on_worker<T: Send + 'static>(
     owner.join_next().await.expect("a task was spawned")
 }
 
+/// The most threads besides the workers. Each connection that waits for a disk that hangs takes one.
+const WAITING_THREADS_MAX: usize = 10_000;
+
 fn runtime() -> anyhow::Result<Runtime> {
     memory::configure();
     let workers = std::thread::available_parallelism().map_or(2, usize::from).max(2);
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     let builder = builder
         .worker_threads(workers)
+        .max_blocking_threads(WAITING_THREADS_MAX)
+        .on_thread_start(|| chronik_types::waiting::set_hook(chronik_net::scheduler::wait))
         .thread_name("chronik")
         .thread_stack_size(memory::STACK_BYTES)
         // When `block_in_place` replaces a worker thread, the old thread returns its memory only when it ends, so let
@@ -189,7 +194,7 @@ async fn start(
         file,
         validate: listeners.validator(Arc::clone(&in_force)),
         in_force,
-        disk: Arc::new(RealDisk),
+        disk: RealDisk::shared(),
         open_files_max: descriptors.idle_files,
         busy_appends: chronik_log::JournalOptions::BUSY_APPENDS,
         reserve_bytes: RESERVE_BYTES,

@@ -17,12 +17,12 @@ use chronik_records::batch::{OwnedHeader, Validated};
 use chronik_replica::partition::Partition;
 use chronik_runtime::blocking;
 use chronik_runtime::wait::{Wait, run_until};
+use chronik_types::lock::Mutex;
 use chronik_types::{ErrorCode, LeaderEpoch, Name, NodeId, Offset, SortedMap};
 use chronik_wire::messages::ProduceRequest;
 use chronik_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use chronik_wire::messages::produce_response::PartitionProduceResponse;
 use futures_util::future::{BoxFuture, join_all};
-use parking_lot::Mutex;
 
 use crate::Mirrors;
 use crate::copy::batch_at;

@@ -15,9 +15,9 @@ use chronik_runtime::env::Env;
 use chronik_runtime::metrics::Counter;
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::{Changes, until};
+use chronik_types::lock::Mutex;
 use chronik_types::{ErrorCode, Name, NodeId, SortedMap};
 use futures_util::future::join_all;
-use parking_lot::Mutex;
 
 use crate::error::Error;
 use crate::followed::Followed;

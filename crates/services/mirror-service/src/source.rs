@@ -15,10 +15,10 @@ use chronik_client::topic_client::{NAMED_MAX, TopicClient};
 use chronik_config::MirrorConfig;
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::Wait;
+use chronik_types::lock::Mutex;
 use chronik_types::{ErrorCode, Name, NodeId, TopicPartition};
 use chronik_wire::messages::MetadataResponse;
 use futures_util::future::BoxFuture;
-use parking_lot::Mutex;
 
 /// The request timeout. It is long because the source may have to read from tiered storage.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);

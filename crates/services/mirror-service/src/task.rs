@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use chronik_broker_core::coordinators::Coordinators;
 use chronik_broker_core::supervisor::{Context, Run, Task};
-use parking_lot::Mutex;
+use chronik_types::lock::Mutex;
 
 use crate::mirror::{Mirror, View};
 use crate::{coordinator, copy, follow};

@@ -35,9 +35,9 @@ use chronik_runtime::owner::Party;
 use chronik_runtime::wait::Changes;
 use chronik_runtime::writers::Writers;
 use chronik_schema::Schema;
+use chronik_types::lock::Mutex;
 use chronik_types::{Offset, PartitionIndex, SortedMap, TopicId};
 use futures_util::future::BoxFuture;
-use parking_lot::Mutex;
 
 /// The only partition of `_schemas` that is used, as in Confluent's registry.
 const PARTITION: PartitionIndex = PartitionIndex(0);

@@ -33,8 +33,8 @@ use chronik_config::{BrokerConfig, Schedule, Writer};
 use chronik_metadata::cluster::ConfigResource;
 use chronik_replica::watch::Watch;
 use chronik_runtime::metrics::{Counter, Page};
+use chronik_types::lock::Mutex;
 use chronik_types::{ErrorCode, Name, SortedMap, TopicPartition};
-use parking_lot::Mutex;
 
 use crate::status::Handle;
 use crate::target::Connections;

@@ -10,7 +10,7 @@ use chronik_broker_core::cluster::Cluster;
 use chronik_runtime::owner::Owner;
 use chronik_runtime::pool::Permit;
 use chronik_types::Name;
-use parking_lot::Mutex;
+use chronik_types::lock::Mutex;
 
 use crate::store::{Fault, UNCLAIMED_BYTES_MAX};
 

@@ -10,8 +10,8 @@ use chronik_calls::schedule::{Pending, Select, Status};
 use chronik_replica::watch::{PartitionEvent, Watch};
 use chronik_runtime::metrics::{Counter, Family, Page};
 use chronik_runtime::wait::Wait;
+use chronik_types::lock::Mutex;
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, Offset, TopicId, TopicPartition};
-use parking_lot::Mutex;
 
 use crate::Schedules;
 use crate::store::Fault;

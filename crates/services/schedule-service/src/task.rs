@@ -17,8 +17,8 @@ use chronik_replica::partition::Offsets;
 use chronik_runtime::budget::Kept;
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::Wait;
+use chronik_types::lock::Mutex;
 use chronik_types::{Millis, Offset, PartitionIndex, ProducerEpoch, ProducerId, SortedMap};
-use parking_lot::Mutex;
 
 use crate::Schedules;
 use crate::source::Source;

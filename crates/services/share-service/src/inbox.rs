@@ -7,8 +7,8 @@ use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 use chronik_runtime::wait::Wait;
+use chronik_types::lock::Mutex;
 use chronik_types::{ErrorCode, SortedSet};
-use parking_lot::Mutex;
 
 use super::PartitionId;
 

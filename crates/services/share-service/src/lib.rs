@@ -29,9 +29,9 @@ use chronik_broker_core::{SchemaValidator, Service};
 use chronik_replica::share::{Counts, Refusal, Rules};
 use chronik_runtime::metrics::Page;
 use chronik_runtime::shares::SharePartitionUsage;
+use chronik_types::lock::Mutex;
 use chronik_types::share::SharePartitionKey;
 use chronik_types::{ErrorCode, Name, PartitionIndex, SortedMap, TopicId};
-use parking_lot::Mutex;
 
 use dead_letters::DeadLetters;
 use queue::Queue;

@@ -19,9 +19,9 @@ use chronik_replica::share::{Clocks, Counts, LogOffsets, OutcomeCounts, Refusal,
 use chronik_runtime::env::Env;
 use chronik_runtime::panics::{self, Panic};
 use chronik_runtime::wait::Wait;
+use chronik_types::lock::Mutex;
 use chronik_types::share::SharePartitionKey;
 use chronik_types::{ErrorCode, LeaderEpoch};
-use parking_lot::Mutex;
 
 use super::memory::Memory;
 use super::session::{Locks, Session};

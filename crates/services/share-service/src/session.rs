@@ -10,9 +10,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use chronik_replica::share::Refusal;
+use chronik_types::lock::{Mutex, MutexGuard};
 use chronik_types::share::SharePartitionKey;
 use chronik_types::{ErrorCode, Name, SortedMap};
-use parking_lot::{Mutex, MutexGuard};
 
 use super::inbox::Inbox;
 use super::queue::Queue;

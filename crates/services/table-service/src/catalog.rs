@@ -21,8 +21,8 @@ use chronik_replica::partition::{AppendOptions, Fence, Partition};
 use chronik_runtime::wait::{Changes, until};
 use chronik_table::maintenance::Policy;
 use chronik_table::stop::Stop;
+use chronik_types::lock::Mutex;
 use chronik_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, SortedMap, SortedSet, TopicId};
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 

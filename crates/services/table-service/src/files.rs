@@ -20,10 +20,10 @@ use chronik_table::removals::{Offsets, Removals, Removed};
 use chronik_table::rows::Rows;
 use chronik_table::table::{Deletes, Table};
 use chronik_table::{names, upsert};
+use chronik_types::lock::Mutex;
 use chronik_types::permit::Permit;
 use chronik_types::{Millis, SortedMap};
 use futures_util::future::try_join_all;
-use parking_lot::Mutex;
 
 use crate::counted::{Counted, Counters};
 use crate::{Entry, Failure, Tables};

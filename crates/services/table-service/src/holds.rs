@@ -22,8 +22,8 @@ use chronik_replica::partition::Partition;
 use chronik_runtime::wait::run_until;
 use chronik_tier::Lineage;
 use chronik_tier::planner::{self, Limits, Local};
+use chronik_types::lock::Mutex;
 use chronik_types::{Millis, Offset, PartitionIndex, SortedMap, SortedSet, TopicId};
-use parking_lot::Mutex;
 
 use crate::{Entry, Tables, config_of};
 

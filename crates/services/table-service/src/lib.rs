@@ -56,10 +56,10 @@ use chronik_runtime::metrics::{Page, write_all};
 use chronik_runtime::wait::Changes;
 use chronik_table::convert::{Lookup, Named};
 use chronik_table::maintenance::Policy;
+use chronik_types::lock::Mutex;
 use chronik_types::permit::{Deletion, Extent, Permit, Reason};
 use chronik_types::{Name, SortedMap, TopicId};
 use futures_util::future::BoxFuture;
-use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 pub use catalog::Entry;

@@ -10,8 +10,8 @@ use chronik_runtime::metrics::{Family, Page};
 use chronik_runtime::wait::Changes;
 use chronik_table::stop::Stop;
 use chronik_table::table::Table;
+use chronik_types::lock::Mutex;
 use chronik_types::{Name, Offset, SortedMap, TopicId};
-use parking_lot::Mutex;
 
 use crate::catalog::Leadership;
 use crate::requests::{Answer, Requests};

@@ -53,11 +53,11 @@ use chronik_runtime::line_limit::LineLimit;
 use chronik_runtime::metrics::Page;
 use chronik_tier::RemoteSegment;
 use chronik_tier::{Remote, bucket};
+use chronik_types::lock::Mutex;
 use chronik_types::permit::{Deletion, Extent, Permit, Reason};
 use chronik_types::{ErrorCode, Name, NodeId};
 use futures_util::future::BoxFuture;
 use imbl::OrdMap;
-use parking_lot::Mutex;
 
 /// The longest interval between two checks for changes.
 const TICK_MAX: Duration = Duration::from_millis(500);

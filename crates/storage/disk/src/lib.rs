@@ -4,6 +4,7 @@
 //! been synced: data by [`File::sync_data`], a directory's entries (creations, renames, removals) by
 //! [`Disk::sync_dir`].
 
+mod guarded;
 pub mod policy;
 pub mod real;
 mod real_file;

@@ -16,6 +16,7 @@ use chronik_types::Millis;
 use rustix::fs::{AtFlags, FileType, OFlags};
 use rustix::io::Errno;
 
+use super::guarded::GuardedDisk;
 use super::policy::{Policy, PolicySource};
 use super::real_file::RealFile;
 use super::scheduler::{Device, Work};
@@ -39,9 +40,23 @@ const BACKGROUND_NICE: i32 = 10;
 pub struct RealDisk;
 
 impl RealDisk {
-    /// Returns the real disk as a shared trait object.
+    /// Returns the real disk in the form that a node uses: a thread that serves connections may call it.
     pub fn shared() -> Arc<dyn Disk> {
-        Arc::new(RealDisk)
+        Arc::new(GuardedDisk)
+    }
+
+    pub(super) fn open_file(path: &Path, mode: Mode) -> io::Result<RealFile> {
+        let mut options = fs::OpenOptions::new();
+        let creates = matches!(mode, Mode::Create | Mode::Truncate);
+        options
+            .read(true)
+            .write(mode != Mode::Read)
+            .create(creates)
+            .truncate(mode == Mode::Truncate)
+            .mode(if creates && holds_secrets(path) { 0o600 } else { 0o666 });
+        let file =
+            without_atime(|flags| options.clone().custom_flags(flags.bits().cast_signed()).open(path))?;
+        Ok(RealFile::new(file))
     }
 
     /// Restricts the metadata in `log_dir` to its owner, if another program has created it with wider permissions.
@@ -127,17 +142,7 @@ impl Disk for RealDisk {
     }
 
     fn open(&self, path: &Path, mode: Mode) -> io::Result<Arc<dyn File>> {
-        let mut options = fs::OpenOptions::new();
-        let creates = matches!(mode, Mode::Create | Mode::Truncate);
-        options
-            .read(true)
-            .write(mode != Mode::Read)
-            .create(creates)
-            .truncate(mode == Mode::Truncate)
-            .mode(if creates && holds_secrets(path) { 0o600 } else { 0o666 });
-        let file =
-            without_atime(|flags| options.clone().custom_flags(flags.bits().cast_signed()).open(path))?;
-        Ok(Arc::new(RealFile::new(file)))
+        Ok(Arc::new(RealDisk::open_file(path, mode)?))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {

@@ -8,10 +8,10 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use crate::lock::Mutex;
 use chronik_types::{BrokerEpoch, Offset, PartitionMap, TopicId, TopicPartition};
 use foldhash::fast::FixedState;
 use indexmap::IndexMap;
-use parking_lot::Mutex;
 use uuid::Uuid;
 
 use crate::bounds::LogBounds;

@@ -6,8 +6,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use crate::lock::Mutex;
 use chronik_types::SortedSet;
-use parking_lot::Mutex;
 
 use crate::dir_name::{DirKind, DirName};
 use crate::disk::Disk;

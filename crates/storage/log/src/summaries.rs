@@ -17,11 +17,11 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use crate::lock::Mutex;
 use bytes::{Buf, BufMut, Bytes};
 use chronik_types::{Offset, TopicId};
 use foldhash::fast::FixedState;
 use indexmap::IndexMap;
-use parking_lot::Mutex;
 use uuid::Uuid;
 
 use crate::bounds::LogBounds;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use chronik_runtime::metrics::{Counter, Family, Gauge, Page, write_all};
 use chronik_types::SortedMap;
-use parking_lot::Mutex;
+use chronik_types::lock::Mutex;
 
 use crate::bucket::Counters;
 use crate::reader::ReadMetrics;

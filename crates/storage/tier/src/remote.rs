@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_runtime::wait::{Changes, Wait};
+use chronik_types::lock::{Mutex, RwLock};
 use chronik_types::{Offset, PartitionIndex, SortedMap, SortedSet, TopicId};
-use parking_lot::{Mutex, RwLock};
 
 use crate::bucket::{Bucket, StoreId};
 use crate::catalog::{Catalog, Segments};

@@ -203,7 +203,7 @@ impl BrokerCore {
             readiness: Readiness::new(),
             previous_epoch: metadata.clean_epoch,
             killed_epoch: metadata.lossless_epoch,
-            last_reported: parking_lot::Mutex::default(),
+            last_reported: chronik_types::lock::Mutex::default(),
         });
         let coordinators = Arc::new(Coordinators {
             cluster: Arc::clone(&cluster),

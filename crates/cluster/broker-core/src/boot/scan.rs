@@ -130,9 +130,9 @@ pub(super) fn scan(storage: Storage, broker_dirs: usize, reserve_bytes: u64) -> 
             awaits_room: AtomicBool::new(false),
             has_unknown_folders: AtomicBool::new(false),
             removed_bytes: 0.into(),
-            deleted: parking_lot::Mutex::new(deleted),
-            entries: parking_lot::Mutex::new(Entries::new(entries, found.listed)),
-            checkpointing: parking_lot::Mutex::default(),
+            deleted: chronik_types::lock::Mutex::new(deleted),
+            entries: chronik_types::lock::Mutex::new(Entries::new(entries, found.listed)),
+            checkpointing: chronik_types::lock::Mutex::default(),
         });
     }
     clean_epochs.truncate(broker_dirs);

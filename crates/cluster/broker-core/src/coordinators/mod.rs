@@ -47,7 +47,7 @@ pub struct Coordinators {
     pub(crate) share_state_outboxes: share_state::remote::Outboxes,
     pub(crate) ages: lag::Ages,
     /// When a producer on the transaction protocol before KIP-890 last committed offsets here, in `Env::elapsed` time.
-    pub last_txn_offset_commit: parking_lot::Mutex<Option<std::time::Duration>>,
+    pub last_txn_offset_commit: chronik_types::lock::Mutex<Option<std::time::Duration>>,
 }
 
 impl Coordinators {

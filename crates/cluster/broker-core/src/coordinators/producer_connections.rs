@@ -7,8 +7,8 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use chronik_types::lock::Mutex;
 use chronik_types::{Name, SortedMap};
-use parking_lot::Mutex;
 
 /// The minimum time an idle producer is remembered. TCP has stopped retransmitting by then.
 const REMEMBERED: Duration = Duration::from_mins(30);

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use chronik_client::peers::Purpose;
 use chronik_metadata::cluster::ProducerIdBlock;
+use chronik_types::lock::Mutex;
 use chronik_types::{ErrorCode, ProducerId};
 use chronik_wire::messages::AllocateProducerIdsRequest;
-use parking_lot::Mutex;
 
 use super::Coordinators;
 

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use chronik_coordinator::engine::{Broker as Host, Coordinator, Shard};
 use chronik_replica::partition::{Partition, sync_together};
+use chronik_types::lock::Mutex;
 use foldhash::fast::FixedState;
 use indexmap::IndexSet;
-use parking_lot::Mutex;
 use smallvec::SmallVec;
 
 use super::Coordinators;

@@ -14,9 +14,9 @@ use std::time::Duration;
 use chronik_client::peers::Purpose;
 use chronik_client::suspects::Address;
 use chronik_runtime::wait::{Wait, WaitOrDeadline};
+use chronik_types::lock::Mutex;
 use chronik_types::{ErrorCode, NodeId, SortedMap, SortedSet};
 use chronik_wire::client::api_versions_request;
-use parking_lot::Mutex;
 
 use crate::cluster::Cluster;
 

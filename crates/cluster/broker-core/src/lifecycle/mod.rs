@@ -22,6 +22,7 @@ use chronik_runtime::blocking;
 use chronik_runtime::clocks::{Comparison, Median};
 use chronik_runtime::health::{Assessment, tick_interval};
 use chronik_runtime::wait::{Wait, run_until};
+use chronik_types::lock::Mutex;
 use chronik_types::{BrokerEpoch, ErrorCode, Millis, Offset};
 use chronik_wire::messages::broker_heartbeat_request::HandedOver;
 use chronik_wire::messages::broker_registration_request::{Feature, Listener};
@@ -29,7 +30,6 @@ use chronik_wire::messages::controller_registration_request as of_controller;
 use chronik_wire::messages::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest, ControllerRegistrationRequest,
 };
-use parking_lot::Mutex;
 
 use crate::cluster::Cluster;
 use crate::lifecycle::readiness::{Readiness, Stage};

@@ -3,7 +3,7 @@
 //! A broker is ready while it serves clients and has a live session with a controller, since without one nothing can be
 //! created and no leader elected. A controller-only node is ready while it knows the quorum's leader.
 
-use parking_lot::Mutex;
+use chronik_types::lock::Mutex;
 
 /// A node's stage in its lifecycle.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use chronik_config::QuotaWindows;
-use parking_lot::Mutex;
+use chronik_types::lock::Mutex;
 
 /// A rate limit and how it is measured.
 #[derive(Clone, Copy, Debug, PartialEq)]

@@ -43,8 +43,8 @@ use chronik_runtime::critical::Critical;
 use chronik_runtime::metrics::Metrics;
 use chronik_tier::Remote;
 use chronik_tier::reader::Readers;
+use chronik_types::lock::Mutex;
 use chronik_types::{ErrorCode, Offset, PartitionIndex, TopicId, TopicPartition};
-use parking_lot::Mutex;
 use uuid::Uuid;
 
 use crate::cluster::Cluster;

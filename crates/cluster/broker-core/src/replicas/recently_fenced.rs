@@ -11,8 +11,8 @@ use std::time::Duration;
 use chronik_client::suspects::Address;
 use chronik_metadata::cluster::Broker;
 use chronik_metadata::image::Published;
+use chronik_types::lock::Mutex;
 use chronik_types::{NodeId, SortedMap};
-use parking_lot::Mutex;
 
 /// How long a fenced broker stays in Metadata responses.
 const LISTED_FOR: Duration = Duration::from_secs(3);

@@ -6,8 +6,8 @@
 //! own lock, so that a hanging disk does not keep it from being read.
 
 use chronik_metadata::cluster::Topic;
+use chronik_types::lock::Mutex;
 use chronik_types::{Offset, PartitionIndex, SortedMap, TopicId, TopicPartition};
-use parking_lot::Mutex;
 
 use super::Replicas;
 use super::found::OpenFailure;

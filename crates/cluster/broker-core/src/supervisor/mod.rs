@@ -29,9 +29,9 @@ use chronik_runtime::panics::{self, Panic};
 use chronik_runtime::suspensions::Suspensions;
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::Changes;
+use chronik_types::lock::Mutex;
 use chronik_types::{ErrorCode, Name, PartitionIndex, SortedMap, TopicId};
 use futures_util::future::BoxFuture;
-use parking_lot::Mutex;
 
 use crate::calls::Handlers;
 pub use monitor::{Monitor, Problem, Reported};

@@ -7,7 +7,7 @@ use chronik_runtime::backoff::Backoff;
 use chronik_runtime::env::Env;
 use chronik_runtime::panics::Panic;
 use chronik_types::SortedMap;
-use parking_lot::Mutex;
+use chronik_types::lock::Mutex;
 
 use super::{TaskId, TaskStatus};
 

@@ -10,8 +10,8 @@ use std::time::Duration;
 use chronik_runtime::owner::Party;
 use chronik_runtime::panics::Panic;
 use chronik_runtime::suspensions::{Record, Suspect, Suspensions};
+use chronik_types::lock::Mutex;
 use chronik_types::{ErrorCode, Millis, Name, SortedSet};
-use parking_lot::Mutex;
 
 use super::Coordinator;
 

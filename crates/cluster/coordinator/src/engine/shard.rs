@@ -21,10 +21,10 @@ use chronik_runtime::owner::Party;
 use chronik_runtime::panics::{self, Panic};
 use chronik_runtime::pending_reply::{PendingReply, Responder};
 use chronik_runtime::tasks::Tasks;
+use chronik_types::lock::Mutex;
 use chronik_types::permit::Deletion;
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, Name, Offset, TopicId};
 use futures_util::task::AtomicWaker;
-use parking_lot::Mutex;
 
 use super::append::{self, InFlight, coordinator_error, is_lead_lost};
 use super::containment::{Containment, Work};

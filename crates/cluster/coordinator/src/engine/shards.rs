@@ -10,11 +10,11 @@ use std::task::Poll;
 
 use chronik_runtime::backoff::Backoff;
 use chronik_runtime::suspensions::{Record, Suspect};
+use chronik_types::lock::{Mutex, RwLock};
 use chronik_types::{
     ErrorCode, LeaderEpoch, Millis, Name, PartitionIndex, SortedMap, TopicId, TopicPartition,
 };
 use futures_util::task::AtomicWaker;
-use parking_lot::{Mutex, RwLock};
 
 use chronik_runtime::tasks::Tasks;
 

@@ -22,8 +22,8 @@ use chronik_metadata::records::Change;
 use chronik_runtime::metrics::{Page, write_all};
 use chronik_runtime::owner::Owner;
 use chronik_runtime::{blocking, heavy};
+use chronik_types::lock::Mutex;
 use chronik_types::{ErrorCode, NodeId, SortedMap, SortedSet};
-use parking_lot::Mutex;
 
 use crate::control::ActiveController;
 use crate::{MemberState, Quorum};

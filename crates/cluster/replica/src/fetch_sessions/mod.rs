@@ -17,9 +17,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use chronik_types::lock::{Mutex, MutexGuard};
 use chronik_types::{BrokerEpoch, ErrorCode, NodeId, Offset, PartitionIndex, PartitionOf, TopicId};
 use indexmap::IndexMap;
-use parking_lot::{Mutex, MutexGuard};
 
 use crate::watch::{LastFetch, PartitionFetch, Watch};
 pub use session::{Requeue, Session};

@@ -9,8 +9,8 @@ use std::sync::{Arc, OnceLock};
 
 use chronik_log::Log;
 use chronik_runtime::critical::{self, Critical};
+use chronik_types::lock::Mutex;
 use chronik_types::{LeaderEpoch, Offset, PartitionEpoch};
-use parking_lot::Mutex;
 
 use super::leader::{Leading, Replica};
 use super::load::LoadCounts;

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use chronik_calls::balance::ReplicaReport;
 use chronik_types::Offset;
-use parking_lot::Mutex;
+use chronik_types::lock::Mutex;
 
 use super::{Partition, Role};
 use crate::schedule::Work;

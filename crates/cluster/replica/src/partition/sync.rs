@@ -8,8 +8,8 @@ use chronik_log::disk::policy::Policy;
 use chronik_log::{LogBounds, SyncJob, Synced};
 use chronik_runtime::env::{Env, Urgency};
 use chronik_runtime::wait::Wait;
+use chronik_types::lock::MutexGuard;
 use chronik_types::{ErrorCode, Millis, Offset};
-use parking_lot::MutexGuard;
 
 use super::{Partition, PartitionState, Role, rounds};
 use crate::data_dir::DataDir;

@@ -12,7 +12,7 @@ use chronik_runtime::env::Env;
 use chronik_runtime::wait::{Changes, WaitOrDeadline};
 use chronik_security::sasl::kerberos::{Acceptor, Keytab, Krb5Conf, Krb5Entry};
 use chronik_types::SortedMap;
-use parking_lot::Mutex;
+use chronik_types::lock::Mutex;
 
 /// The minimum time between two reads, so that clients cannot force frequent ones.
 const READ_PAUSE_MIN: Duration = Duration::from_secs(1);

@@ -10,7 +10,7 @@ use std::sync::OnceLock;
 
 use chronik_runtime::env::Env;
 use chronik_types::SortedMap;
-use parking_lot::Mutex;
+use chronik_types::lock::Mutex;
 
 #[derive(Default)]
 pub(crate) struct KnownPasswords {

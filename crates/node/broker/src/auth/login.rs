@@ -20,10 +20,10 @@ use chronik_security::sasl::{
     Accounts, Failed, Identity, JaasEntry, Mechanism, Server, Step, TokenAccount, is_same_secret,
 };
 use chronik_security::{Principal, token_hmac, token_password};
+use chronik_types::lock::Mutex;
 use chronik_types::{ErrorCode, Millis};
 use chronik_wire::ApiKey;
 use futures_util::future::join_all;
-use parking_lot::Mutex;
 
 use crate::auth::keytabs::Keytabs;
 use crate::auth::known_passwords::KnownPasswords;

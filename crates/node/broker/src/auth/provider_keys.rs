@@ -12,7 +12,7 @@ use chronik_runtime::env::Env;
 use chronik_runtime::wait::{Changes, WaitOrDeadline};
 use chronik_security::sasl::bearer::KeySet;
 use chronik_types::SortedMap;
-use parking_lot::Mutex;
+use chronik_types::lock::Mutex;
 
 /// The minimum time from a successful fetch to the next, so that clients cannot force frequent ones.
 const FETCH_INTERVAL_MIN: Duration = Duration::from_secs(10);

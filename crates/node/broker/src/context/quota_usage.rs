@@ -7,7 +7,7 @@ use chronik_broker_core::limits::rate::{Rate, Tokens};
 use chronik_config::QuotaWindows;
 use chronik_metadata::cluster::quota::{QuotaKey, QuotaScope};
 use chronik_types::SortedMap;
-use parking_lot::Mutex;
+use chronik_types::lock::Mutex;
 
 /// The recent quota usage of all clients.
 #[derive(Default)]

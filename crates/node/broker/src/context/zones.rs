@@ -18,8 +18,8 @@ use chronik_calls::DescribeZoneTraffic;
 use chronik_calls::zone::{Client, Flow, Path, Report, Zone};
 use chronik_runtime::metrics::{Family, Page};
 use chronik_security::Principal;
+use chronik_types::lock::{Mutex, MutexGuard};
 use chronik_types::{Name, NodeId};
-use parking_lot::{Mutex, MutexGuard};
 
 use super::RequestContext;
 

@@ -8,7 +8,7 @@ use chronik_broker_core::calls::Handlers;
 use chronik_calls::{DescribeThroughput, Throughput};
 use chronik_runtime::env::Env;
 use chronik_runtime::metrics::Metrics;
-use parking_lot::Mutex;
+use chronik_types::lock::Mutex;
 
 /// The number of sampling periods that make up one hour.
 const PERIODS_MAX: usize = 720;

@@ -15,8 +15,8 @@ use chronik_log::disk::{Disk, File, Mode};
 use chronik_replica::partition::Partition;
 use chronik_runtime::wait::Changes;
 use chronik_tier::Lineage;
+use chronik_types::lock::{Mutex, MutexGuard};
 use chronik_types::{LeaderEpoch, Offset, PartitionIndex, SortedMap, TopicId};
-use parking_lot::{Mutex, MutexGuard};
 use siphasher::sip::SipHasher13;
 use uuid::Uuid;
 

@@ -12,7 +12,7 @@ use chronik_runtime::backoff::Backoff;
 use chronik_runtime::env::{Env, Post, PostError};
 use chronik_runtime::metrics::Metrics;
 use chronik_runtime::wait::Changes;
-use parking_lot::Mutex;
+use chronik_types::lock::Mutex;
 
 const QUEUE_BYTES_MAX: usize = 16 << 20;
 /// The most bytes of one request, unless a single push has more.

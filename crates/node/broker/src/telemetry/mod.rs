@@ -16,8 +16,8 @@ use chronik_runtime::env::Urgency;
 use chronik_runtime::metrics::{self, Metrics};
 use chronik_telemetry::otlp::Payload;
 use chronik_telemetry::{Instance, Instances, Origin, Page, Selection};
+use chronik_types::lock::Mutex;
 use chronik_wire::messages::PushTelemetryRequest;
-use parking_lot::Mutex;
 
 use export::Exporter;
 use subscriptions::Subscriptions;

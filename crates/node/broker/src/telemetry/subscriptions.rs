@@ -6,9 +6,9 @@ use std::sync::Arc;
 use chronik_broker_core::cluster::Cluster;
 use chronik_config::Subscription;
 use chronik_metadata::cluster::ResourceKind;
+use chronik_types::lock::Mutex;
 use chronik_types::{Name, Offset, SortedMap};
 use imbl::OrdMap;
-use parking_lot::Mutex;
 
 /// The end offset of the metadata image that was last checked for changes, and the compiled subscriptions.
 #[derive(Default)]

@@ -19,9 +19,9 @@ use chronik_calls::FinishMirrorCutover;
 use chronik_client::offsets::{LATEST, Lookup};
 use chronik_config::MirrorState;
 use chronik_runtime::wait::run_until;
+use chronik_types::lock::Mutex;
 use chronik_types::{Name, TopicPartition};
 use futures_util::future::join;
-use parking_lot::Mutex;
 
 use crate::error::Error;
 use crate::mirror::{Mirror, View};

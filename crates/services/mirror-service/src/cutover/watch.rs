@@ -5,7 +5,7 @@ use std::time::Duration;
 use chronik_client::offsets::{LATEST, Lookup};
 use chronik_config::{MirrorState, MirroredTopic};
 use chronik_types::Name;
-use parking_lot::Mutex;
+use chronik_types::lock::Mutex;
 
 use super::machine::{Offsets, first_behind};
 use super::offsets;

@@ -6,11 +6,11 @@ use bytes::Bytes;
 use chronik_calls::headers;
 use chronik_client::fetch::Fetched;
 use chronik_records::batch::{BatchBuilder, Compression, NewRecord, Validated};
+use chronik_types::lock::Mutex;
 use chronik_types::{
     ErrorCode, LeaderEpoch, PartitionIndex, ProducerEpoch, ProducerId, SortedMap, SortedSet, TopicId,
 };
 use futures_util::FutureExt;
-use parking_lot::Mutex;
 use proptest::prelude::*;
 
 use super::*;

@@ -5,8 +5,8 @@ use std::time::Duration;
 use chronik_broker_core::grants::GrantError;
 use chronik_runtime::line_limit::LineLimit;
 use chronik_runtime::share_state::{Blockage, ShareStateMetrics};
+use chronik_types::lock::Mutex;
 use chronik_types::{ErrorCode, Offset, SortedMap, TopicPartition};
-use parking_lot::Mutex;
 
 /// How often the same blockage is logged.
 const WARN_INTERVAL: Duration = Duration::from_mins(1);

@@ -16,9 +16,9 @@ use chronik_table::manifest::DataFile;
 use chronik_table::table::Table;
 use chronik_table::upsert::index::{self, Fences};
 use chronik_table::upsert::{Hasher, Key};
+use chronik_types::lock::Mutex;
 use chronik_types::{SortedMap, SortedSet};
 use futures_util::future::try_join_all;
-use parking_lot::Mutex;
 
 use super::spill::Spill;
 use super::{Target, Upsert};

@@ -10,7 +10,7 @@ use chronik_log::disk::{File, Mode};
 use chronik_replica::dirs::Dir;
 use chronik_table::upsert::Key;
 use chronik_table::upsert::index::{FILTER_PAGE_BYTES, Segment};
-use parking_lot::Mutex;
+use chronik_types::lock::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// The most spill files per broker. Each takes a file descriptor, and at most a twelfth of its data file's size.

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
+use crate::lock::Mutex;
 use chronik_types::Millis;
-use parking_lot::Mutex;
 
 use super::Clock;
 use crate::disk::{Disk, Entry, File, FileSystem, Lock, Mode, Space, Stamp, is_exhausted};

@@ -10,8 +10,8 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use crate::lock::Mutex;
 use chronik_types::{SortedMap, TopicId};
-use parking_lot::Mutex;
 
 use super::file::JournalFile;
 use super::format::{Block, Entry, FIRST_BLOCK, SECTOR};

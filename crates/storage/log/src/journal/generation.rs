@@ -7,10 +7,10 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use crate::lock::Mutex;
 use chronik_types::Offset;
 use foldhash::fast::FixedState;
 use indexmap::IndexMap;
-use parking_lot::Mutex;
 use smallvec::SmallVec;
 
 use super::file::JournalFile;

@@ -4,8 +4,8 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use crate::lock::Mutex;
 use chronik_types::Offset;
-use parking_lot::Mutex;
 use smallvec::SmallVec;
 
 use crate::disk::policy::PolicySource;

@@ -17,11 +17,11 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
+use crate::lock::Mutex;
 use bytes::Bytes;
 use chronik_types::{Offset, TopicId};
 use foldhash::fast::FixedState;
 use indexmap::IndexMap;
-use parking_lot::Mutex;
 
 use super::{Kind, SegmentFiles};
 use crate::checkpoint::partition_metadata;

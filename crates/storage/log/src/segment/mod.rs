@@ -12,8 +12,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock, Weak};
 
+use crate::lock::{Mutex, RwLock};
 use chronik_types::{Millis, Offset, Sparse};
-use parking_lot::{Mutex, RwLock};
 
 use crate::checkpoint::txn_checksums::TxnChecksum;
 use crate::disk::{File, Mode, unless_missing};

@@ -8,9 +8,9 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
+use crate::lock::Mutex;
 use chronik_os::CACHE_UNIT_MAX;
 use chronik_types::Offset;
-use parking_lot::Mutex;
 
 /// How many read end positions, and how many verified ranges, are remembered per segment.
 const HINTS: usize = 8;

@@ -28,8 +28,8 @@ use chronik_config::LayoutConfig;
 use chronik_runtime::blocking;
 use chronik_runtime::env::{Env, Urgency};
 use chronik_runtime::store::{Object, Store};
+use chronik_types::lock::Mutex;
 use chronik_types::permit::Permit;
-use parking_lot::Mutex;
 
 pub use self::batches::Batches;
 use self::cache::Cache;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_runtime::metrics::Counter;
 use chronik_runtime::store::{Object, Store, StoreError, Upload};
-use parking_lot::Mutex;
+use chronik_types::lock::Mutex;
 
 use super::error::Error;
 

@@ -25,9 +25,9 @@ use chronik_runtime::env::Env;
 use chronik_runtime::line_limit::LineLimit;
 use chronik_runtime::metrics::{Counter, Gauge};
 use chronik_runtime::tasks::Tasks;
+use chronik_types::lock::Mutex;
 use chronik_types::{ErrorCode, Name, Offset, PartitionIndex, TopicId};
 use futures_util::future::BoxFuture;
-use parking_lot::Mutex;
 
 use crate::Span;
 use crate::bucket::Bucket;

@@ -20,10 +20,10 @@ use chronik_metadata::cluster::ClusterState;
 use chronik_runtime::blocking;
 use chronik_runtime::metrics::{Family, Page};
 use chronik_runtime::owner::Owner;
+use chronik_types::lock::Mutex;
 use chronik_types::share::SharePartitionKey;
 use chronik_types::{Millis, Name, Offset, PartitionIndex, SortedMap, SortedSet, TopicId};
 use futures_util::future::join_all;
-use parking_lot::Mutex;
 
 use super::Coordinators;
 use age::{Age, Found};

@@ -14,9 +14,9 @@ use chronik_metadata::cluster::ClusterState;
 use chronik_runtime::line_limit::LineLimit;
 use chronik_runtime::pending_reply::PendingReply;
 use chronik_runtime::wait::run_until;
+use chronik_types::lock::Mutex;
 use chronik_types::{ErrorCode, NodeId, PartitionIndex, SortedMap};
 use futures_util::future::join_all;
-use parking_lot::Mutex;
 
 use super::messages::{self, Answers};
 use crate::coordinators::Coordinators;

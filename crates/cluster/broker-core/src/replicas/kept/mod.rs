@@ -15,9 +15,9 @@ use chronik_metadata::cluster::Topic;
 use chronik_metadata::image::{MetadataImage, Published};
 use chronik_replica::dirs::Dir;
 use chronik_types::Name;
+use chronik_types::lock::Mutex;
 use chronik_types::permit::{Deletion, Permit, Reason};
 use chronik_types::{Millis, Offset, PartitionIndex, SortedMap, TopicId, TopicPartition};
-use parking_lot::Mutex;
 use uuid::Uuid;
 
 pub(super) use calls::add_handlers;

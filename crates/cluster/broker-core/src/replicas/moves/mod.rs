@@ -15,8 +15,8 @@ use std::sync::Arc;
 
 use chronik_replica::moves::Move;
 use chronik_runtime::wait::Changes;
+use chronik_types::lock::Mutex;
 use chronik_types::{SortedMap, TopicPartition};
-use parking_lot::Mutex;
 
 use super::replication::Key;
 use crate::limits::rate::Rate;

@@ -19,11 +19,11 @@ use chronik_client::peers::Purpose;
 use chronik_metadata::cluster::UNAVAILABLE_DIRECTORY;
 use chronik_runtime::backoff::Backoff;
 use chronik_runtime::wait::{Changes, Wait, WaitOrDeadline};
+use chronik_types::lock::Mutex;
 use chronik_types::{BrokerEpoch, ErrorCode, NodeId, SortedMap, TopicId};
 use chronik_wire::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
 use chronik_wire::messages::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse};
 use futures_util::task::AtomicWaker;
-use parking_lot::Mutex;
 use uuid::Uuid;
 
 use super::queue::Queue;

@@ -12,11 +12,11 @@ use chronik_client::peers::Purpose;
 use chronik_metadata::cluster::Nodes;
 use chronik_replica::partition::{Partition, Proposal};
 use chronik_runtime::wait::WaitOrDeadline;
+use chronik_types::lock::Mutex;
 use chronik_types::{BrokerEpoch, ErrorCode, NodeId, PartitionEpoch};
 use chronik_wire::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
 use chronik_wire::messages::{AlterPartitionRequest, AlterPartitionResponse};
 use futures_util::task::AtomicWaker;
-use parking_lot::Mutex;
 
 use super::queue::Queue;
 use super::{ByKey, Key, lag_max};

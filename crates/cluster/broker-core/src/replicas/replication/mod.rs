@@ -31,10 +31,10 @@ use std::time::Duration;
 use chronik_config::ReplicationConfig;
 use chronik_replica::partition::Partition;
 use chronik_replica::schedule::Work;
+use chronik_types::lock::Mutex;
 use chronik_types::{LeaderEpoch, NodeId, PartitionIndex, PartitionMap, SortedMap, SortedSet, TopicId};
 use futures_util::task::AtomicWaker;
 use indexmap::{IndexMap, IndexSet};
-use parking_lot::Mutex;
 use uuid::Uuid;
 
 use crate::limits::rate::{Limit, Rate};

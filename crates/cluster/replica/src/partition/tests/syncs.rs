@@ -4,7 +4,7 @@ use super::*;
 
 /// An environment that queues blocking work until the test runs it.
 #[derive(Default)]
-struct Later(parking_lot::Mutex<std::collections::VecDeque<Blocking>>);
+struct Later(chronik_types::lock::Mutex<std::collections::VecDeque<Blocking>>);
 
 impl Later {
     /// Runs the oldest job. Returns whether there was one.

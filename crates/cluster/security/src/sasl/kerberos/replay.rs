@@ -4,9 +4,8 @@
 //! logins instead. Only logins with valid tickets reach the cache. Half of the room is reserved for principals with few
 //! logins, so that one client in a loop does not lock out the others.
 
-use std::sync::{Mutex, PoisonError};
-
 use aws_lc_rs::digest;
+use chronik_types::lock::Mutex;
 use chronik_types::sorted::Entry;
 use chronik_types::{Millis, SortedMap};
 
@@ -51,7 +50,7 @@ impl ReplayCache {
     ) -> Result<(), Refusal> {
         let key = (at, hash(authenticator));
         let owner = hash(client.to_string().as_bytes());
-        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen = self.seen.lock();
         if seen.clients.contains_key(&key) {
             return Err(Refusal::Replay(client.clone()));
         }
@@ -112,7 +111,7 @@ mod tests {
         for number in 6000..6010 {
             insert(&format!("late{number}"), number, 400_000).unwrap();
         }
-        let seen = cache.seen.lock().unwrap();
+        let seen = cache.seen.lock();
         assert_eq!((seen.clients.len(), seen.counts.len()), (10, 10));
     }
 }

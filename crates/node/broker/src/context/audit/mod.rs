@@ -21,9 +21,9 @@ use chronik_runtime::audit::{Act, AuditEvent, AuditRecord, Change, FailedLogin, 
 use chronik_runtime::owner::Party;
 use chronik_security::Principal;
 use chronik_types::acl::{Operation, ResourceType};
+use chronik_types::lock::Mutex;
 use chronik_types::{Name, SortedSet};
 use chronik_wire::{ApiKey, Listener, Request};
-use parking_lot::Mutex;
 
 use super::RequestContext;
 use super::heavy::party_of;

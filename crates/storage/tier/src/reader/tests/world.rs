@@ -15,11 +15,11 @@ use chronik_records::batch::{BatchBuilder, Compression, Entries, NewRecord};
 use chronik_runtime::env::{Blocking, Connecting, Destination, Env, OwnedTask, Task, Urgency};
 use chronik_runtime::store::{Object, Pending, Store, Upload};
 use chronik_runtime::tasks::Tasks;
+use chronik_types::lock::Mutex;
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset, PartitionIndex, SortedMap, TopicId};
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use parking_lot::Mutex;
 use uuid::Uuid;
 
 use crate::bucket::{Bucket, Content, Options, Workers};
