@@ -6,7 +6,7 @@
 #
 # Needs Python 3 with pip. Run by hand; works in a temporary folder; exits 1 if the behaviour has changed.
 #
-# Seen on 2026-12-30:
+# Output:
 #   chdb-core 26.11.1
 #   Code: 49. DB::Exception: Shutdown was called. (LOGICAL_ERROR)
 #   exists: 1

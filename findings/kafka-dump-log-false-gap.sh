@@ -6,7 +6,7 @@
 #
 # Needs Python 3, Java 17 and Maven. Run by hand; works in a temporary folder; exits 1 if the behaviour has changed.
 #
-# Seen on 2027-01-01:
+# Output:
 #   Kafka 4.4.0
 #   00000000000000000000.log: offset 0
 #   00000000000000000001.log: offset 1, -1 is followed by 1

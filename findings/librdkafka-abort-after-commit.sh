@@ -8,7 +8,7 @@
 #
 # Needs Python 3 with pip, Java 17 or newer, Maven. Run by hand; works in a temporary folder; exits 1 if the behaviour has changed.
 #
-# Seen on 2026-12-23:
+# Output:
 #   Apache Kafka 4.3.1, confluent-kafka 2.16.1
 #   of 40 aborts: 29 INVALID_TXN_STATE, fatal; 11 aborted
 set -euo pipefail

@@ -13,7 +13,7 @@
 #
 # Needs Python 3 with pip, Java 17 and Maven. Run by hand; works in a temporary folder; exits 1 if the behaviour has changed.
 #
-# Seen on 2027-01-01:
+# Output:
 #   librdkafka 2.16.0, Kafka 4.4.0
 #   max.in.flight=5: the log has a a b c
 #   max.in.flight=1: the log has a b c

@@ -8,7 +8,7 @@
 #
 # Needs Python 3 with pip. Run by hand; works in a temporary folder; exits 1 if the behaviour has changed.
 #
-# Seen on 2026-12-25:
+# Output:
 #   librdkafka 2.16.0 with retry.backoff.ms=10
 #   refused after 100 ms: delivered after 111 ms
 #   refused after 300 ms: delivered after 1112 ms

@@ -7,7 +7,7 @@
 #
 # Needs Python 3 with pip, Java 17 or newer, Maven. Run by hand; works in a temporary folder; exits 1 if the behaviour has changed.
 #
-# Seen on 2027-01-01:
+# Output:
 #   Apache Kafka 4.4.0
 #   librdkafka 2.12.1: Fatal error: Broker: Invalid request: ConsumerGroupHeartbeat fatal error: Broker: Invalid request
 #   librdkafka 2.16.0: Fatal error: Broker: Invalid request: ConsumerGroupHeartbeat fatal error: Broker: Invalid request

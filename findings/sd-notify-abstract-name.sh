@@ -5,7 +5,7 @@
 #
 # Needs Linux and Rust. Run by hand; works in a temporary folder; exits 1 if the behaviour has changed.
 #
-# Seen on 2026-12-31:
+# Output:
 #   path: Ok(())
 #   abstract name: Err(NotFound)
 set -euo pipefail

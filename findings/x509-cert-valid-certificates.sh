@@ -9,7 +9,7 @@
 #
 # Needs Rust, a JDK, Maven and OpenSSL. Run by hand; works in a temporary folder; exits 1 if the behaviour has changed.
 #
-# Seen on 2026-12-31, with Java 17.0.15:
+# Output, with Java 17.0.15:
 #   before-1970.der: malformed ASN.1 DER value for UTCTime
 #   control.der: read
 #   long-path.der: incorrect length for INTEGER
