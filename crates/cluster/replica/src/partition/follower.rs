@@ -161,7 +161,7 @@ impl Partition {
         let following = state.following(epoch)?;
         let log = state.log.as_ref()?;
         let dir = self.dir();
-        let is_held_up = state.truncating_to.is_some() || dir.is_offline() || dir.is_given_up();
+        let is_held_up = state.rare.truncating_to.is_some() || dir.is_offline() || dir.is_given_up();
         if (must_be_durable && state.own_end()? < log.end_offset()) || is_held_up {
             return None;
         }
@@ -185,7 +185,7 @@ impl Partition {
     pub fn copy(&self, epoch: LeaderEpoch, fetched: &Fetched, now: Millis) -> Result<CopyOutcome, CopyError> {
         let mut state = self.state.lock();
         let state = &mut *state;
-        if state.following(epoch).is_none() || state.truncating_to.is_some() {
+        if state.following(epoch).is_none() || state.rare.truncating_to.is_some() {
             return Err(CopyError::Stale);
         }
         match &state.rare.second_copy {

@@ -49,7 +49,7 @@ impl Partition {
         let state = &mut *state;
         state.leading(epoch).map_err(Refusal::Code)?;
         let copies = state.settings.topic.mirrored.as_ref().is_some_and(|of| of.state.copies());
-        let may_append = copies && state.leads_mirror() && state.truncating_to.is_none();
+        let may_append = copies && state.leads_mirror() && state.rare.truncating_to.is_none();
         let log = state.log.as_mut().filter(|log| may_append && log.end_offset() == end);
         let log = log.ok_or(Refusal::Code(ErrorCode::NotLeaderOrFollower))?;
         if !self.dir().takes_appends() {

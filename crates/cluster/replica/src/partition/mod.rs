@@ -104,9 +104,6 @@ struct PartitionState {
     is_epoch_recorded: bool,
     /// Whether the replica has been in the ISR of a leader since the log was opened.
     was_in_isr: bool,
-    /// The end offset of a truncation that is being prepared. No fetched records are appended until it is done or
-    /// cancelled.
-    truncating_to: Option<Offset>,
     sync: SyncStatus,
     /// Whether the last sync found no room to flush the log's write buffer, so that another must follow.
     is_sync_owed: bool,
@@ -183,7 +180,6 @@ impl Partition {
             high_watermark,
             is_epoch_recorded: false,
             was_in_isr: false,
-            truncating_to: None,
             sync: SyncStatus::Idle,
             is_sync_owed: false,
             is_moving: false,
@@ -233,7 +229,7 @@ impl Partition {
     fn note_bounds_by(&self, state: &PartitionState, note: fn(&LogBounds, TopicId, PartitionIndex, Bounds)) {
         let Some(log) = &state.log else { return };
         // The bounds never exceed a truncation that is being prepared, so that it is not mistaken for data loss.
-        let limit = state.truncating_to.unwrap_or(Offset(i64::MAX));
+        let limit = state.rare.truncating_to.unwrap_or(Offset(i64::MAX));
         let bounds = Bounds { start: log.start_offset().min(limit), end: log.durable_offset().min(limit) };
         if log.start_offset() > Offset::ZERO || log.durable_offset() > Offset::ZERO {
             note(&self.dir().bounds, self.topic_id, self.name.partition, bounds);

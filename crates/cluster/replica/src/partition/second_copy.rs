@@ -153,7 +153,7 @@ impl Partition {
         // Another fetcher may have taken over meanwhile, and continued the old log.
         let is_covered = |log: &&mut Log| is_current && log.end_offset() <= copy.log.end_offset();
         let Some(log) = state.log.as_mut().filter(is_covered) else { return Ok(false) };
-        if state.sync != SyncStatus::Idle || state.truncating_to.is_some() || !log.can_be_replaced() {
+        if state.sync != SyncStatus::Idle || state.rare.truncating_to.is_some() || !log.can_be_replaced() {
             state.rare.second_copy = Some(copy);
             return Ok(false);
         }

@@ -37,6 +37,9 @@ pub(super) struct Rare {
     pub(super) last_checkpoint: Option<Box<LogCheckpoint>>,
     /// The previous log start offset, while the raised one is not durable yet. Fetches report this one to the leader.
     pub(super) durable_start: Option<Offset>,
+    /// The end offset of a truncation that is being prepared. No fetched records are appended until it is done or
+    /// cancelled.
+    pub(super) truncating_to: Option<Offset>,
     /// Set while a follower fills a log that was empty.
     pub(super) initial_copy: Option<Box<InitialCopy>>,
     /// Set while a follower copies its leader's log again.
@@ -55,6 +58,7 @@ impl Emptiable for Rare {
     const EMPTY: &'static Self = &Rare {
         last_checkpoint: None,
         durable_start: None,
+        truncating_to: None,
         initial_copy: None,
         second_copy: None,
         sync_hold: None,
@@ -66,6 +70,7 @@ impl Emptiable for Rare {
     fn is_empty(&self) -> bool {
         self.last_checkpoint.is_none()
             && self.durable_start.is_none()
+            && self.truncating_to.is_none()
             && self.initial_copy.is_none()
             && self.second_copy.is_none()
             && self.sync_hold.is_none()

@@ -31,7 +31,7 @@ pub(crate) fn persist_bounds<'a>(
         let state = partition.state.lock();
         partition.note_bounds_by(&state, LogBounds::note_in_memory);
         let start = state.log.as_ref()?.start_offset();
-        Some((partition, state.truncating_to.map_or(start, |to| start.min(to))))
+        Some((partition, state.rare.truncating_to.map_or(start, |to| start.min(to))))
     };
     let noted: Vec<_> = partitions.into_iter().filter_map(note).collect();
     if noted.is_empty() {

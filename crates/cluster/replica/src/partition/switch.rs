@@ -73,7 +73,7 @@ impl Partition {
     ) -> Result<Switch, MoveError> {
         let mut state = self.state.lock();
         let state = &mut *state;
-        let is_quiet = state.sync == SyncStatus::Held && state.truncating_to.is_none();
+        let is_quiet = state.sync == SyncStatus::Held && state.rare.truncating_to.is_none();
         let log =
             state.log.as_mut().filter(|log| log.generation() == generation && log.can_switch_to(future));
         to.data.prepare_for(&state.settings);

@@ -134,7 +134,7 @@ impl PartitionState {
         let Some(log) = &self.log else { return false };
         let fits_role = match self.role {
             Role::None => false,
-            Role::Follower(_) => self.truncating_to.is_none(),
+            Role::Follower(_) => self.rare.truncating_to.is_none(),
             Role::Leader(_) => {
                 log.size_bytes() == 0 && remote.epochs.iter().all(|(other, _)| *other <= epoch)
             }

@@ -57,7 +57,9 @@ impl PartitionState {
         if epoch != self.leader_epoch {
             return;
         }
-        self.truncating_to = None;
+        if let Some(rare) = self.rare.get_mut() {
+            rare.truncating_to = None;
+        }
         if let Some(log) = &mut self.log {
             log.hold_recovery_point(None);
         }
@@ -92,7 +94,7 @@ impl Partition {
             let high_watermark = state.high_watermark;
             let Some(log) = &mut state.log else { return Ok(Saved::Nothing) };
             log.hold_recovery_point(Some(pending.to));
-            state.truncating_to = Some(pending.to);
+            state.rare.truncating_to = Some(pending.to);
             TruncatedRange {
                 from: pending.to.max(log.local_start_offset()),
                 end: log.end_offset(),
@@ -237,7 +239,7 @@ impl Partition {
             }
             let Some(log) = state.log.as_mut() else { return Ok(()) };
             log.hold_recovery_point(Some(start));
-            state.truncating_to = Some(start);
+            state.rare.truncating_to = Some(start);
         }
         self.leave_journal(Offset(i64::MAX));
         persist_bounds(&self.dir(), [self])

@@ -55,6 +55,8 @@ impl NewController {
 
     fn register_copy_after(&self, ms: u64) -> ErrorCode {
         self.tasks.pass(ms);
+        // The controller's own broker sends its heartbeat.
+        self.tasks.wake_all();
         self.register(BrokerEpoch(-1))
     }
 }

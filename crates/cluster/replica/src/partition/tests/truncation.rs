@@ -184,7 +184,7 @@ fn a_truncation_of_an_earlier_epoch_leaves_a_later_one_alone() {
     partition.copy(LeaderEpoch(1), &copied(0, 1, &["a"], 0), Millis(0)).unwrap();
     let prepare = |epoch| {
         assert!(follow(&partition, epoch));
-        assert!(partition.state.lock().truncating_to.is_none());
+        assert!(partition.state.lock().rare.truncating_to.is_none());
         let epoch = LeaderEpoch(epoch);
         let leader = chronik_types::NodeId(2);
         let pending = PendingTruncation { epoch, leader, to: Offset(0), reason: "a test" };
@@ -195,7 +195,7 @@ fn a_truncation_of_an_earlier_epoch_leaves_a_later_one_alone() {
     let _ = prepare(3);
     assert!(partition.cut(&stale, true, Millis(5), &Permit::for_own_log()).unwrap().is_none());
     partition.cancel_truncation(stale.epoch);
-    assert!(partition.state.lock().truncating_to.is_some());
+    assert!(partition.state.lock().rare.truncating_to.is_some());
 }
 
 #[test]
