@@ -166,9 +166,10 @@ fn gather(
         read_file(path, &mut settings, &mut repeated)?;
     }
     read_environment(environment, container.as_ref(), &mut settings, &mut repeated)?;
-    for text in &arguments.set {
+    for (number, text) in (1..).zip(&arguments.set) {
+        // The error does not quote the text, which may be a password.
         let Some((key, value)) = text.split_once('=') else {
-            bail!("--set {text}: expected key=value");
+            bail!("--set number {number}: expected key=value");
         };
         settings.insert(key.trim().to_owned(), (value.to_owned(), Origin::CommandLine));
     }
@@ -239,7 +240,7 @@ const WITHOUT_BUILTIN: &str = "The built-in values do not apply once you give a 
 
 fn read_file(path: &Path, settings: &mut Settings, warnings: &mut Vec<String>) -> Result<()> {
     let bytes = std::fs::read(path).with_context(|| format!("read the configuration {}", path.display()))?;
-    let entries = properties::parse(&bytes).map_err(|error| anyhow!("{}: {error}", path.display()))?;
+    let entries = properties::parse_file(&bytes).map_err(|error| anyhow!("{}: {error}", path.display()))?;
     for entry in entries {
         let origin = Origin::File(path.to_owned(), entry.line);
         if let Some((_, Origin::File(_, before))) = settings.get(&entry.key) {

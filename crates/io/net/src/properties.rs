@@ -2,7 +2,8 @@
 
 use anyhow::{Context, Result, anyhow, bail};
 use chronik_config::{ListenerSecurity, SecurityProtocol};
-use chronik_types::{SortedMap, properties};
+use chronik_types::SortedMap;
+use chronik_types::properties::{self, Entry, Malformed};
 
 use crate::identity::begin_login;
 use crate::kerberos::OwnTickets;
@@ -14,12 +15,24 @@ const MECHANISM: &str = "GSSAPI";
 /// A client's settings by key.
 pub type Properties = SortedMap<String, String>;
 
-/// Parses the content of a properties file.
+/// Parses a mirror's stored login.
 ///
 /// # Errors
 /// It is malformed.
 pub fn parse(bytes: &[u8]) -> Result<Properties> {
-    let entries = properties::parse(bytes).map_err(|error| anyhow!("{error}"))?.into_iter();
+    by_key(properties::parse(bytes))
+}
+
+/// Parses the content of a client's properties file.
+///
+/// # Errors
+/// It is malformed or ambiguous.
+pub fn parse_file(bytes: &[u8]) -> Result<Properties> {
+    by_key(properties::parse_file(bytes))
+}
+
+fn by_key(parsed: Result<Vec<Entry>, Malformed>) -> Result<Properties> {
+    let entries = parsed.map_err(|error| anyhow!("{error}"))?.into_iter();
     Ok(entries.map(|entry| (entry.key, entry.value.trim().to_owned())).collect())
 }
 

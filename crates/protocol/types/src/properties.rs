@@ -2,10 +2,10 @@
 //! written in.
 //!
 //! Comments start with `#` or `!`; a key ends at `=`, `:` or white space; a backslash escapes, or continues the line.
-//! Bytes are read as UTF-8 if they are valid UTF-8, and otherwise as ISO 8859-1. Java always uses ISO 8859-1.
+//! A node's or a client's file is ISO 8859-1, as for Java ([`parse_file`]). Other texts may be UTF-8 ([`parse`]).
 
 use std::borrow::Cow;
-use std::fmt;
+use std::fmt::{self, Write};
 
 /// One setting and its line number.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,12 +18,12 @@ pub struct Entry {
     pub line: usize,
 }
 
-/// A syntax error.
+/// A syntax error, or a setting that has two readings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Malformed {
     /// The line that the setting starts on, from 1.
     pub line: usize,
-    pub reason: &'static str,
+    pub reason: String,
 }
 
 impl fmt::Display for Malformed {
@@ -32,7 +32,58 @@ impl fmt::Display for Malformed {
     }
 }
 
-/// Returns all settings in file order. A key may occur more than once.
+/// Returns all settings of a file that Kafka or one of its clients reads too, in file order. A key may occur more than
+/// once. Each byte is a character of ISO 8859-1, and a leading UTF-8 byte order mark is skipped.
+///
+/// # Errors
+/// As [`parse`]; or the file is valid UTF-8 and a setting has a character beyond ASCII. Its author may then mean that
+/// character, or rely on the several characters that Java reads. The error quotes only the first such character,
+/// because the value may be a password.
+pub fn parse_file(bytes: &[u8]) -> Result<Vec<Entry>, Malformed> {
+    let is_utf_8 = std::str::from_utf8(bytes).is_ok();
+    let text = decode(bytes);
+    let mark = if is_utf_8 { "\u{feff}" } else { "\u{ef}\u{bb}\u{bf}" };
+    let read = |(line, content): (usize, String)| {
+        let entry = entry(line, &content)?;
+        match content.chars().find(|letter| is_utf_8 && !letter.is_ascii()) {
+            Some(letter) => Err(ambiguous(&entry, letter)),
+            None => Ok(entry),
+        }
+    };
+    logical_lines(text.strip_prefix(mark).unwrap_or(&text)).into_iter().map(read).collect()
+}
+
+fn ambiguous(entry: &Entry, letter: char) -> Malformed {
+    let as_utf_8 = letter.to_string();
+    let as_java: String = as_utf_8.bytes().map(char::from).collect();
+    let reason = format!(
+        "{} is ambiguous: it has a character beyond ASCII, which Java reads as ISO 8859-1 and not as UTF-8. Write {} \
+         for what Kafka and Java clients read there, or {} for the character that an editor shows, and likewise for \
+         any further one",
+        entry.key,
+        escape_value(&as_java),
+        escape_value(&as_utf_8)
+    );
+    Malformed { line: entry.line, reason }
+}
+
+/// Returns a value as it is written in a file: in ASCII, so that every reader gets the same characters.
+pub fn escape_value(value: &str) -> String {
+    let mut escaped = String::with_capacity(value.len());
+    for unit in value.encode_utf16() {
+        match u8::try_from(unit) {
+            Ok(b'\\') => escaped.push_str(r"\\"),
+            Ok(b' ') if escaped.is_empty() => escaped.push_str(r"\ "),
+            Ok(byte @ b' '..=b'~') => escaped.push(char::from(byte)),
+            // Writing to a string cannot fail.
+            _ => _ = write!(escaped, "\\u{unit:04x}"),
+        }
+    }
+    escaped
+}
+
+/// Returns all settings in file order. A key may occur more than once. The bytes are read as UTF-8 if they are valid
+/// UTF-8, and otherwise as ISO 8859-1.
 ///
 /// # Errors
 /// A `\u` is not followed by four hexadecimal digits, which is also the only input that Java rejects.
@@ -103,8 +154,8 @@ fn entry(line: usize, content: &str) -> Result<Entry, Malformed> {
     let (key, rest) = content.split_at(key_end);
     let rest = rest.trim_start_matches(is_blank);
     let rest = rest.strip_prefix(['=', ':']).unwrap_or(rest).trim_start_matches(is_blank);
-    let unescape =
-        |text| unescape(text).ok_or(Malformed { line, reason: "\\u needs four hexadecimal digits" });
+    let malformed = || Malformed { line, reason: "\\u needs four hexadecimal digits".to_owned() };
+    let unescape = |text| unescape(text).ok_or_else(malformed);
     Ok(Entry { key: unescape(key)?, value: unescape(rest)?, line })
 }
 
@@ -211,6 +262,24 @@ x=1";
         "#]]
         .assert_eq(&shown(text));
         expect!["line 2: \\u needs four hexadecimal digits"].assert_eq(&shown("a=1\nb=\\u12x4"));
+    }
+
+    #[test]
+    fn a_file_is_read_as_java_reads_it_or_is_refused() {
+        let value = |bytes: &[u8]| parse_file(bytes).unwrap().remove(0).value;
+        assert_eq!(value(b"a=\xe9"), "é");
+        assert_eq!(value(b"# \xe9\na=\xc2\xa7"), "Â§", "the file is not UTF-8, so it has one reading");
+        assert_eq!(value("\u{feff}# § €\na=\\u00a7".as_bytes()), "§");
+        assert_eq!(parse_file(b"\xef\xbb\xbfa=\xe9").unwrap()[0].key, "a");
+        expect![[r"line 2: password is ambiguous: it has a character beyond ASCII, which Java reads as ISO 8859-1 and not as UTF-8. Write \u00c2\u00a7 for what Kafka and Java clients read there, or \u00a7 for the character that an editor shows, and likewise for any further one"]]
+            .assert_eq(&parse_file("a=1\npassword=tea\\\n  §42".as_bytes()).unwrap_err().to_string());
+        assert!(parse_file("é=1".as_bytes()).is_err());
+    }
+
+    #[test]
+    fn an_escaped_value_is_read_back() {
+        let value = "  C:\\dätä\n😀 #=";
+        assert_eq!(parse_file(format!("a={}", escape_value(value)).as_bytes()).unwrap()[0].value, value);
     }
 
     #[test]

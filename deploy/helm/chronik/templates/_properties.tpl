@@ -129,7 +129,22 @@
 {{- if not (kindIs "invalid" $value) }}
 {{- $text := include "chronik.setting" (dict "key" $key "value" $value) }}
 {{- $text = $text | replace "\\" "\\\\" | replace "\n" "\\n" | replace "\r" "\\r" | replace "\t" "\\t" | replace "\f" "\\f" }}
-{{ $key }}={{ regexReplaceAllLiteral "^ | $" $text "\\u0020" }}
+{{ $key }}={{ include "chronik.ascii" (regexReplaceAllLiteral "^ | $" $text "\\u0020") }}
 {{- end }}
 {{- end }}
+{{- end }}
+
+{{/* A line of a properties file, with each character beyond ASCII as its \u escape, or a surrogate pair of them. */}}
+{{- define "chronik.ascii" -}}
+{{- $text := . }}
+{{- range $letter := regexFindAll "[^[:ascii:]]" $text -1 }}
+{{- $code := printf "%+q" $letter | trimAll "\"" | substr 2 -1 | print "0x" | int }}
+{{- $above := sub $code 65536 }}
+{{- $escape := printf "\\u%04x" $code }}
+{{- if ge $above 0 }}
+{{- $escape = printf "\\u%04x\\u%04x" (add 55296 (div $above 1024)) (add 56320 (mod $above 1024)) }}
+{{- end }}
+{{- $text = replace $letter $escape $text }}
+{{- end }}
+{{- $text }}
 {{- end }}

@@ -46,7 +46,7 @@ data:
 {{- fail "auth.adminPassword and auth.nodePassword must not contain quotes, backslashes or line breaks" }}
 {{- end }}
 {{- $login := printf "org.apache.kafka.common.security.plain.PlainLoginModule required username=\"admin\" password=\"%s\";" $admin }}
-{{- $client = concat $client (list "sasl.mechanism=PLAIN" (print "sasl.jaas.config=" $login)) }}
+{{- $client = concat $client (list "sasl.mechanism=PLAIN" (print "sasl.jaas.config=" (include "chronik.ascii" $login))) }}
 {{- end }}
 apiVersion: v1
 kind: Secret

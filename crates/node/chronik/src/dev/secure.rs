@@ -79,7 +79,7 @@ impl Secured {
         let key = "ssl.truststore.location=";
         if let Some(line) = java.lines().find(|line| line.starts_with(key) && line.ends_with("secure/ca.pem"))
         {
-            let moved = java.replace(line, &format!("{key}{}", self.dir.join("ca.pem").display()));
+            let moved = java.replace(line, &format!("{key}{}", self.trusted_for_java()));
             self.write("client.properties", &moved)?;
         }
         let properties = format!(
@@ -147,16 +147,20 @@ impl Secured {
         for mechanism in ["SCRAM-SHA-256", "SCRAM-SHA-512"] {
             self.users.push(first_users::parse(&format!("{mechanism}=[name={USER},password={password}]"))?);
         }
-        let trusted = self.dir.join("ca.pem");
         let properties = format!(
             "security.protocol=SASL_SSL\n\
              sasl.mechanism=SCRAM-SHA-512\n\
              sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username=\"{USER}\" password=\"{password}\";\n\
              ssl.truststore.type=PEM\n\
              ssl.truststore.location={}\n",
-            trusted.display()
+            self.trusted_for_java()
         );
         self.write("client.properties", &properties)
+    }
+
+    /// Returns the path of the CA's certificate, as a value of a properties file.
+    fn trusted_for_java(&self) -> String {
+        chronik_types::properties::escape_value(&self.dir.join("ca.pem").to_string_lossy())
     }
 
     fn write(&self, name: &str, text: &str) -> Result<()> {

@@ -20,7 +20,7 @@ type Properties = SortedMap<String, String>;
 pub(super) fn read_login(path: &Path) -> Result<(String, Option<String>)> {
     let shown = path.display();
     let bytes = fs::read(path).with_context(|| format!("read {shown}"))?;
-    let entries = properties::parse(&bytes).map_err(|error| anyhow!("{shown}: {error}"))?;
+    let entries = properties::parse_file(&bytes).map_err(|error| anyhow!("{shown}: {error}"))?;
     let mut all: Properties = entries.into_iter().map(|entry| (entry.key, entry.value)).collect();
     let servers = all.remove("bootstrap.servers");
     inline(&mut all, "keystore")?;

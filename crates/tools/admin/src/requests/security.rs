@@ -68,7 +68,7 @@ impl Security {
     pub fn of_file(path: &str) -> Result<Security> {
         const JAAS: &str = "sasl.jaas.config";
         let bytes = fs::read(path).with_context(|| format!("read {path}"))?;
-        let mut properties = properties::parse(&bytes).with_context(|| path.to_owned())?;
+        let mut properties = properties::parse_file(&bytes).with_context(|| path.to_owned())?;
         let protocol = properties.get("security.protocol").and_then(|name| SecurityProtocol::from_name(name));
         if protocol.is_some_and(SecurityProtocol::has_sasl) && !properties.contains_key(JAAS) {
             let section = JvmOptions::of_process().jaas_sections()?.remove("KafkaClient");

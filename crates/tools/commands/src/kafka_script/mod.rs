@@ -181,7 +181,7 @@ impl Server {
         if let Some(path) = &self.command_config {
             let bytes = std::fs::read(path).with_context(|| format!("read {path}"))?;
             for entry in
-                properties::parse(&bytes).map_err(|error| anyhow!("{path}: {error}"))?.into_iter().rev()
+                properties::parse_file(&bytes).map_err(|error| anyhow!("{path}: {error}"))?.into_iter().rev()
             {
                 settings.0.entry(entry.key).or_insert(entry.value.trim().to_owned());
             }

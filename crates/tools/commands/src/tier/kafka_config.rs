@@ -10,6 +10,7 @@ use chronik_config::{ListenerConfig, PLUGIN_PREFIXES, StoreConfig, TierConfig, k
 use chronik_net::jvm;
 use chronik_object_store::{Variables, aws_region};
 use chronik_types::SortedMap;
+use chronik_types::properties::escape_value;
 
 use super::source::Source;
 use crate::Printer;
@@ -35,7 +36,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     printer.line(
         "\n# Tiered storage for Kafka. A separate controller needs only remote.log.storage.system.enable.",
     )?;
-    lines.iter().try_for_each(|(key, value)| printer.line(format!("{key}={}", value.replace('\\', "\\\\"))))
+    lines.iter().try_for_each(|(key, value)| printer.line(format!("{key}={}", escape_value(value))))
 }
 
 fn lines(
