@@ -264,13 +264,21 @@ fn assess(cleaner: &Cleaner, partition: &Partition, now: Millis) -> (Option<(Log
     if partition.dir().is_hanging() {
         return (None, Next::Again);
     }
+    let roll_at = match partition.with_log(|log, _| log.roll_for_compaction(now)).transpose() {
+        Ok(at) => at.flatten(),
+        // Try again in the next round. Meanwhile the closed segments can be compacted.
+        Err(error) => {
+            partition.dir().failed(&error);
+            Some(Millis(now.0.saturating_add(1)))
+        }
+    };
     match partition.with_log(|log, high_watermark| log.log_to_clean(high_watermark, now)) {
         None => (None, Next::Idle),
         Some(Ok(log)) => {
             let is_due = log.is_overdue || log.ratio() > settings.topic.min_cleanable_dirty_ratio;
             (
                 (log.cleanable_bytes > 0).then_some((log, (is_due, log.ratio().to_bits()))),
-                log.changes_at.into(),
+                log.changes_at.into_iter().chain(roll_at).min().into(),
             )
         }
         Some(Err(error)) => {

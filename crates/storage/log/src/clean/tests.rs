@@ -318,6 +318,22 @@ fn what_is_young_or_not_committed_or_not_on_disk_is_left_alone() {
 }
 
 #[test]
+fn an_idle_log_rolls_when_its_first_record_is_overdue() {
+    let disk = MemoryDisk::new(1);
+    let mut log = open(&disk, LogOptions { max_compaction_lag_ms: 500, ..options() });
+    assert_eq!(log.roll_for_compaction(Millis(900)).unwrap(), None);
+    put(&mut log, 1000, &[("a", Some("secret"))]);
+    put(&mut log, 1400, &[("a", None)]);
+    assert_eq!(
+        (log.roll_for_compaction(Millis(1500)).unwrap(), log.segment_count()),
+        (Some(Millis(1501)), 1)
+    );
+    for now in [1501, 9000] {
+        assert_eq!((log.roll_for_compaction(Millis(now)).unwrap(), log.segment_count()), (None, 2));
+    }
+}
+
+#[test]
 fn a_log_that_was_cut_in_the_meantime_is_not_touched() {
     let disk = MemoryDisk::new(1);
     let mut log = open(&disk, options());

@@ -16,6 +16,10 @@ use crate::disk::Mode;
 use crate::error::LogError;
 use crate::segment::{Kind, MemoryIndex, Segment};
 
+/// The least age of a segment that is rolled for compaction. Records with old timestamps are overdue on arrival, and
+/// must not cause a roll each.
+const COMPACTION_ROLL_AGE_MS: i64 = 5_000;
+
 impl Log {
     /// Rolls a new segment unless the active one is empty.
     ///
@@ -28,6 +32,31 @@ impl Log {
         }
         self.load_active_index().context("read the index of", &self.dir)?;
         self.roll_at(self.end, now)
+    }
+
+    /// Rolls the active segment of a compacted log if its first record is older than `max.compaction.lag.ms`, because
+    /// an idle log has no append that would. Otherwise returns when that will be the case.
+    ///
+    /// # Errors
+    /// The first batch cannot be read; or as [`Log::roll`].
+    pub fn roll_for_compaction(&mut self, now: Millis) -> Result<Option<Millis>, LogError> {
+        let lag = self.options.max_compaction_lag_ms;
+        let has_limit = self.options.compact && lag < i64::MAX;
+        let Some(segment) = self.segments.last_mut().filter(|segment| has_limit && segment.size > 0) else {
+            return Ok(None);
+        };
+        let first = match segment.first_timestamp(&self.files) {
+            // Leave the report of a damaged batch to whoever reads it.
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => None,
+            first => first.map_err(|error| LogError::io("read", &segment.files.path(Kind::Log), error))?,
+        };
+        let first = first.filter(|first| first.0 >= 0).unwrap_or(segment.begun);
+        let earliest = segment.begun.0.saturating_add(lag.min(COMPACTION_ROLL_AGE_MS));
+        let due = Millis(first.0.saturating_add(lag).max(earliest).saturating_add(1));
+        if now < due {
+            return Ok(Some(due));
+        }
+        self.roll(now).map(|()| None)
     }
 
     pub(super) fn must_roll(&mut self, extent: Extent, now: Millis) -> Result<bool, LogError> {
