@@ -125,6 +125,17 @@ def test_replicas_of_one_service_do_not_become_two_clusters(servers, docker):
     assert project("logs").count("give each broker a service of its own") == 1
 
 
+def test_a_replica_that_is_added_while_the_first_is_stopped_forms_no_cluster(servers, docker):
+    project = Project(servers, docker, short_wurstmeister, 1)
+    project.brokers["kafka-2"] |= {"ports": []}
+    project("up", "--detach")
+    proc.wait_until("the first is its own controller", lambda: "Derived: process.roles" in project("logs"))
+    project("stop", "kafka-2")
+    project("create", "--no-recreate", "--scale=kafka-2=2", "kafka-2")
+    docker("start", "shop-kafka-2-2")
+    proc.wait_until("the second is refused", lambda: "give each broker a service of its own" in project("logs"))
+
+
 @pytest.mark.parametrize(("path", "advice"), [("topics/orders", "such as orders"), ("ids/7", "Kafka's broker 7")])
 def test_what_zookeeper_holds_stops_the_node_and_nothing_is_touched(servers, docker, path, advice):
     project = Project(servers, docker, confluent, 1)
