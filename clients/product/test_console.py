@@ -319,8 +319,8 @@ def test_register_a_schema_from_its_topic(broker, page, tmp_path):
                       expect=1)
     assert refusal.splitlines() == [f"error: {headline}", problem, remedy]
 
-    submit("Register", price | {"type": price["type"] | {"scale": 4}})
-    page.locator("[role=status]", has_text="12.34 is read as 0.1234").wait_for()
+    submit("Register", price | {"type": price["type"] | {"precision": 5}})
+    page.locator("[role=status]", has_text="the precision shrinks from 9 to 5 digits").wait_for()
     page.click("button:has-text('Register')")
     page.click("text=Compare with version 1")
     page.locator("text=backward: version 2 reads all records of version 1").wait_for()

@@ -14,6 +14,7 @@ pub mod json;
 mod json_schema;
 mod protobuf;
 mod schema;
+mod unit;
 mod verdict;
 
 pub use avro::{decimal, respell_as_java};

@@ -265,6 +265,12 @@ impl Schema {
         both!(self, previous, (a, b) => a.hazards(b), else Vec::new())
     }
 
+    /// Returns the decimals that this schema reads with another scale than `writer` has written them with, and the
+    /// times that it reads in another unit.
+    pub fn unit_changes(&self, writer: &Schema) -> Vec<Hazard> {
+        both!(self, writer, (a, b) => a.unit_changes(b), else Vec::new())
+    }
+
     /// Returns whether the top-level record, message or object has a field of this name.
     pub fn has_field(&self, name: &str) -> bool {
         each!(self, schema => schema.has_field(name))

@@ -3,12 +3,13 @@
 //! As in Confluent's registry, versions are tried from the newest back, and the first that fails is reported. The
 //! message for a broken compatibility rule has Confluent's `errorType`, which tools search for, but says in plain words
 //! who would break, where, and what to do. A *hazard* is a compatible change that alters the values a reader gets.
-//! Other registries ignore hazards. This one reports them as warnings, or as errors if the config sets `chronikStrict`.
+//! Other registries ignore hazards. This one refuses a decimal's new scale and a time's new unit, and warns of the
+//! rest. The config's `chronikStrict` makes all of them errors if it is true, and all of them warnings if it is false.
 
 use std::fmt::Write;
 use std::sync::Arc;
 
-use chronik_schema::{Checks, Incompatibility, Json};
+use chronik_schema::{Checks, Hazard, Incompatibility, Json};
 use chronik_types::SortedSet;
 
 use super::call::Call;
@@ -21,6 +22,9 @@ use crate::state::Version;
 
 /// The maximum number of warnings, over all compared versions.
 const WARNINGS_MAX: usize = 100;
+
+const UNIT_REMEDY: &str = "add a new field instead; or allow the change with `chronik schema config SUBJECT --strict \
+    false`, which sets \"chronikStrict\": false in the config of the subject";
 
 #[derive(Default)]
 struct Verdict {
@@ -73,6 +77,25 @@ fn compare(call: &Call<'_>, config: &Config, new: &Candidate, version: &Version,
         verdict
             .messages
             .extend(new.schema.incompatibilities(&old, policy).iter().map(|it| message(it, &roles)));
+    }
+    if verdict.messages.is_empty() && config.strict != Some(false) {
+        // Fields are paired by the reader's aliases and promotions, so each direction may find what the other misses.
+        let mut found = new.schema.unit_changes(&old);
+        let mut roles = format!(
+            "Consumers with the new schema (reader) would misread records of version {number} (writer)"
+        );
+        if found.is_empty() && level.is_forward() {
+            found = old.unit_changes(&new.schema);
+            roles = format!(
+                "Consumers with version {number} (reader) would misread records of the new schema (writer)"
+            );
+        }
+        verdict.messages.extend(found.into_iter().map(|Hazard { kind, path, problem }| {
+            message(
+                &Incompatibility { kind, path, problem, example: None, remedy: UNIT_REMEDY.to_owned() },
+                &roles,
+            )
+        }));
     }
     if verdict.messages.is_empty() {
         let hazards = new

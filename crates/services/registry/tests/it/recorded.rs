@@ -12,6 +12,14 @@ use chronik_types::SortedSet;
 
 use crate::registry::Registry;
 
+/// The verdicts in which this registry departs on purpose: the transcript, the step, and the kind of the refusal.
+const REFUSED: [(&str, usize, &str); 4] = [
+    ("verdict-avro-types.json", 37, "TIME_UNIT_CHANGED"),
+    ("verdict-avro-types.json", 38, "TIME_UNIT_CHANGED"),
+    ("verdict-avro-types.json", 40, "TIME_UNIT_CHANGED"),
+    ("verdict-avro-types.json", 45, "DECIMAL_SCALE_CHANGED"),
+];
+
 fn testdata() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata")
 }
@@ -106,7 +114,12 @@ fn replay(mut registry: Registry, path: &Path, report: &mut String) -> usize {
     let steps = transcript.get("steps").and_then(Json::as_array).unwrap();
     for (number, step) in (1..).zip(steps) {
         let (status, answer) = send(&mut registry, step);
-        let recorded = comparable(step, step.get("answer").unwrap().clone());
+        let recorded = match REFUSED.iter().find(|(file, at, _)| *at == number && path.ends_with(file)) {
+            Some((.., kind)) => {
+                Json::object([("is_compatible", false.into()), ("messages", Json::array([*kind]))])
+            }
+            None => comparable(step, step.get("answer").unwrap().clone()),
+        };
         if (Some(status), &comparable(step, answer.clone()))
             != (step.get("status").and_then(Json::as_i64), &recorded)
         {

@@ -37,11 +37,50 @@ fn compaction_brings_back_no_version_that_an_earlier_deletion_covered() {
 }
 
 #[test]
-fn a_change_that_alters_values_is_a_warning_or_with_the_strict_config_a_refusal() {
+fn a_new_scale_or_unit_is_refused_wherever_it_is() {
+    let decimal =
+        |scale: u8| format!("{{'type':'bytes','logicalType':'decimal','precision':9,'scale':{scale}}}");
+    let logical = |ty: &str, name: &str| format!("{{'type':'{ty}','logicalType':'{name}'}}");
+    let debezium = |name: &str| format!("{{'type':'long','connect.name':'io.debezium.time.{name}'}}");
+    let changes = [
+        ("BACKWARD", decimal(2), decimal(4)),
+        ("BACKWARD", logical("long", "timestamp-millis"), logical("long", "local-timestamp-micros")),
+        ("BACKWARD", logical("int", "date"), logical("long", "timestamp-millis")),
+        ("FORWARD", logical("long", "time-micros"), logical("int", "time-millis")),
+        ("FULL", debezium("Timestamp"), debezium("MicroTimestamp")),
+    ];
+    // Sixty lesser hazards come first, which is more than are reported.
+    let nested = |other: &str, ty: &str| {
+        let others: Vec<_> = (0..60).map(|at| format!("{{'name':'f{at}','type':'{other}'}}")).collect();
+        let last = format!(
+            "{{'name':'z','type':['null',{{'type':'array','items':{{'type':'map','values':{ty}}}}}]}}"
+        );
+        format!("{{'type':'record','name':'R','fields':[{},{last}]}}", others.join(",")).replace('\'', "\"")
+    };
+    for (level, old, new) in changes {
+        let mut registry = Registry::default();
+        registry.ask("PUT /config", &format!(r#"{{"compatibility":"{level}"}}"#));
+        registry.register("a", &nested("bytes", &old));
+        let refusal = registry.ask("POST /subjects/a/versions", &submission(&nested("string", &new)));
+        assert!(
+            ["40901", "at R.z", "--strict false"].iter().all(|part| refusal.contains(part)),
+            "{refusal:.600}"
+        );
+        assert!(
+            !registry
+                .ask("POST /subjects/a/versions", &submission(&nested("string", &old)))
+                .contains("40901")
+        );
+    }
+}
+
+#[test]
+fn the_config_makes_a_change_that_alters_values_a_warning_or_a_refusal() {
     let price =
         |scale| format!(r#"{{"type":"bytes","logicalType":"decimal","precision":9,"scale":{scale}}}"#);
     let mut registry = Registry::default();
     registry.register("a", &price(2));
+    registry.ask("PUT /config/a", r#"{"chronikStrict":false}"#);
     let test = "POST /compatibility/subjects/a/versions?verbose=true";
     assert_eq!(registry.ask(test, &submission(&price(4))), r#"{"is_compatible":true,"messages":[]}"#);
     expect![[r#"{"is_compatible":true,"messages":[],"warnings":["DECIMAL_SCALE_CHANGED since version 1: the scale changes from 2 to 4: 12.34 is read as 0.1234"]}"#]].assert_eq(&registry.ask(&format!("{test}&warnings=true"), &submission(&price(4))));

@@ -1,8 +1,8 @@
 //! Finds *hazards*: changes that pass the compatibility rules, but make a reader get values that were not written.
 //!
 //! Avro's schema resolution ignores logical types, and some of its promotions lose information. The search pairs types
-//! as a reader of the new schema does. The result is only advice, so the search stops silently when its budget is used
-//! up.
+//! as a reader of the new schema does. Most hazards are only advice, so the search for all of them stops silently at
+//! its limits. A change of unit is refused, so it has a search of its own, which other hazards cannot crowd out.
 
 use chronik_types::SortedSet;
 
@@ -12,6 +12,7 @@ use super::explain::extend_path;
 use super::name::clip;
 use super::types::{Budget, Kind, Record, Type, TypeId, Types};
 use crate::json::DEPTH_MAX;
+use crate::unit::Unit;
 use crate::{Hazard, Json};
 
 const STEPS_MAX: usize = 500_000;
@@ -21,19 +22,39 @@ const HAZARDS_MAX: usize = 50;
 type Finding = (&'static str, String);
 
 pub(super) fn find(new: &Schema, old: &Schema) -> Vec<Hazard> {
+    search(new, old, false).found
+}
+
+/// Finds the numbers whose unit changes. Schemas that have units and are too complex to search yield a hazard too.
+pub(super) fn unit_changes(new: &Schema, old: &Schema) -> Vec<Hazard> {
+    if ![new, old].iter().all(|schema| schema.types.all.iter().any(|ty| unit(ty).is_some())) {
+        return Vec::new();
+    }
+    let mut search = search(new, old, true);
+    if search.found.is_empty() && (search.is_too_deep || search.budget.is_spent()) {
+        search.add("SCHEMA_TOO_COMPLEX", "the scales and units of the schemas cannot be compared".to_owned());
+    }
+    search.found
+}
+
+fn search<'a>(new: &'a Schema, old: &'a Schema, only_units: bool) -> Search<'a> {
     let mut search = Search {
+        only_units,
+        is_too_deep: false,
         new: &new.types,
         old: &old.types,
         seen: SortedSet::new(),
         path: new.types.root_path(new.root),
-        budget: Budget::new(STEPS_MAX),
+        budget: Budget::new(if only_units { 4 * STEPS_MAX } else { STEPS_MAX }),
         found: Vec::new(),
     };
     search.pair(Pair { reader: new.root, writer: old.root }, 0);
-    search.found
+    search
 }
 
 struct Search<'a> {
+    only_units: bool,
+    is_too_deep: bool,
     new: &'a Types,
     old: &'a Types,
     seen: SortedSet<Pair>,
@@ -46,6 +67,7 @@ impl Search<'_> {
     fn pair(&mut self, pair: Pair, depth: usize) {
         let new = &self.new[pair.reader];
         let old = &self.old[pair.writer];
+        self.is_too_deep |= depth == DEPTH_MAX;
         if depth == DEPTH_MAX || self.found.len() >= HAZARDS_MAX || !self.budget.spend(128) {
             return;
         }
@@ -73,7 +95,7 @@ impl Search<'_> {
                 self.step(Step::Value, Pair { reader, writer }, depth);
             }
             (Kind::Record(new), Kind::Record(old)) => self.fields(new, old, depth),
-            (Kind::Enum(new), Kind::Enum(old)) => {
+            (Kind::Enum(new), Kind::Enum(old)) if !self.only_units => {
                 let mut removed =
                     old.symbols.iter().take_while(|symbol| self.budget.spend(32 + symbol.len()));
                 let removed = removed.find(|symbol| !new.symbols.contains(*symbol));
@@ -87,8 +109,9 @@ impl Search<'_> {
                 }
             }
             (reader, writer) if reader.is_same_as(writer) || reader.promotes(writer) => {
-                if let Some((kind, problem)) =
-                    logical_change(new, old).or_else(|| lossy_promotion(reader, writer))
+                let of_unit = unit(old).zip(unit(new)).and_then(|(old, new)| old.change_to(new));
+                let other = || logical_change(new, old).or_else(|| lossy_promotion(reader, writer));
+                if let Some((kind, problem)) = if self.only_units { of_unit } else { of_unit.or_else(other) }
                 {
                     self.add(kind, problem);
                 }
@@ -162,13 +185,11 @@ fn logical_type(ty: &Type) -> Option<&str> {
 fn logical_change(new: &Type, old: &Type) -> Option<Finding> {
     let changed = |problem| Some(("LOGICAL_TYPE_CHANGED", problem));
     match (logical_type(old).map(clip), logical_type(new).map(clip)) {
-        (Some(from), Some(to)) if from == "decimal" && to == "decimal" => decimal_change(new, old),
+        (Some(from), Some(to)) if from == "decimal" && to == "decimal" => precision_change(new, old),
         (from, to) if from == to => None,
-        (Some(from), Some(to)) => time_unit_change(&from, &to).or_else(|| {
-            changed(format!(
-                "{from} becomes {to}: the stored value is not converted, and means something else"
-            ))
-        }),
+        (Some(from), Some(to)) => changed(format!(
+            "{from} becomes {to}: the stored value is not converted, and means something else"
+        )),
         // A UUID is the same text with and without its logical type.
         (Some(from), None) if from == "uuid" => None,
         (Some(from), None) => {
@@ -181,16 +202,9 @@ fn logical_change(new: &Type, old: &Type) -> Option<Finding> {
     }
 }
 
-fn decimal_change(new: &Type, old: &Type) -> Option<Finding> {
-    let both = |name: &str| [old, new].map(|ty| ty.properties.get(name).and_then(Json::as_i64).unwrap_or(0));
-    let [from, to] = both("scale");
-    let [digits, new_digits] = both("precision");
-    if from != to {
-        let written = scaled(from);
-        let read = scaled(to);
-        let problem = format!("the scale changes from {from} to {to}: {written} is read as {read}");
-        return Some(("DECIMAL_SCALE_CHANGED", problem));
-    }
+fn precision_change(new: &Type, old: &Type) -> Option<Finding> {
+    let [digits, new_digits] =
+        [old, new].map(|ty| ty.properties.get("precision").and_then(Json::as_i64).unwrap_or(0));
     (new_digits < digits).then(|| {
         let problem =
             format!("the precision shrinks from {digits} to {new_digits} digits: longer values do not fit");
@@ -198,29 +212,6 @@ fn decimal_change(new: &Type, old: &Type) -> Option<Finding> {
     })
 }
 
-/// Returns the decimal whose unscaled value is 1234.
-fn scaled(scale: i64) -> String {
-    match usize::try_from(scale) {
-        Ok(0) => "1234".to_owned(),
-        Ok(scale @ 1..4) => format!("{}.{}", &"1234"[..4 - scale], &"1234"[4 - scale..]),
-        Ok(scale @ 4..20) => format!("0.{:0>scale$}", 1234),
-        _ => format!("1234E{}", scale.saturating_neg()),
-    }
-}
-
-fn time_unit_change(from: &str, to: &str) -> Option<Finding> {
-    let (family, old_unit) = from.rsplit_once('-')?;
-    let (new_family, new_unit) = to.rsplit_once('-')?;
-    let rank = |unit: &str| ["millis", "micros", "nanos"].iter().position(|known| *known == unit);
-    let example = match (family, rank(old_unit)? < rank(new_unit)?) {
-        _ if family != new_family => return None,
-        ("time", true) => "noon is read as less than a minute after midnight",
-        ("time", false) => "noon is read as a time beyond the end of the day",
-        (_, true) => "a time in 2023 is read as January 1970",
-        (_, false) => "a time in 2023 is read as more than 50,000 years later",
-    };
-    Some((
-        "TIME_UNIT_CHANGED",
-        format!("{from} becomes {to}, and the stored number is not converted: {example}"),
-    ))
+fn unit(ty: &Type) -> Option<Unit> {
+    Unit::of(|name| ty.properties.get(name), "connect.name")
 }

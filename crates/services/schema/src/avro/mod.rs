@@ -98,6 +98,10 @@ impl Schema {
         explain::incompatibilities(self, writer)
     }
 
+    pub(crate) fn unit_changes(&self, previous: &Schema) -> Vec<Hazard> {
+        hazards::unit_changes(self, previous)
+    }
+
     pub(crate) fn hazards(&self, previous: &Schema) -> Vec<Hazard> {
         hazards::find(self, previous)
     }

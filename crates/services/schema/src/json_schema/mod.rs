@@ -18,6 +18,7 @@ mod resolve;
 mod tags;
 #[cfg(test)]
 mod tests;
+mod units;
 mod validate;
 
 pub use budget::Allowance;
@@ -87,6 +88,10 @@ impl Schema {
             return Vec::new();
         }
         compare::incompatibilities(&self.graph, &writer.graph, policy)
+    }
+
+    pub(crate) fn unit_changes(&self, previous: &Schema) -> Vec<Hazard> {
+        units::changes(self, previous)
     }
 
     pub(crate) fn hazards(&self, previous: &Schema) -> Vec<Hazard> {

@@ -339,3 +339,25 @@ fn defaults_are_filled_in_if_they_are_valid() {
     assert_eq!(filled("{'properties':{'a':{'type':'string','default':null}}}", "{}"), None);
     assert_eq!(filled("{'allOf':[{'$ref':'#'}],'properties':{'a':{'default':1}}}", "{}"), None);
 }
+
+#[test]
+fn a_new_scale_is_found_however_the_decimal_is_wrapped() {
+    let decimal = |scale: u8| {
+        format!(
+            "{{'title':'org.apache.kafka.connect.data.Decimal','connect.parameters':{{'scale':'{scale}'}}}}"
+        )
+    };
+    let parse = |text: String| {
+        crate::Schema::parse(crate::Format::Json, &text.replace('\'', "\""), &[], crate::Checks::New).unwrap()
+    };
+    let old =
+        parse(format!("{{'properties':{{'next':{{'$ref':'#'}},'prices':{{'items':{}}}}}}}", decimal(2)));
+    let wrapped = |scale| {
+        let items = "{'oneOf':[{'type':'null'},{'$ref':'#/definitions/d'}]}";
+        let properties = format!("{{'next':{{'$ref':'#'}},'prices':{{'items':{items}}}}}");
+        parse(format!("{{'definitions':{{'d':{}}},'properties':{properties}}}", decimal(scale)))
+    };
+    assert_eq!(wrapped(2).unit_changes(&old), []);
+    let found = wrapped(4).unit_changes(&old);
+    assert!(found[0].path.ends_with("prices[]") && found[0].kind == "DECIMAL_SCALE_CHANGED", "{found:?}");
+}

@@ -106,6 +106,12 @@ impl Schema {
         compare::incompatibilities(self, writer)
     }
 
+    /// Finds nothing: Protobuf's decimals carry their scale in each value, and its times have one unit.
+    #[expect(clippy::unused_self, reason = "every format has this method")]
+    pub(crate) fn unit_changes(&self, _: &Schema) -> Vec<Hazard> {
+        Vec::new()
+    }
+
     pub(crate) fn hazards(&self, previous: &Schema) -> Vec<Hazard> {
         hazards::hazards(&self.types(), &previous.types())
     }

@@ -15,7 +15,7 @@ pub struct Arguments {
     /// Set the level: NONE, BACKWARD, FORWARD or FULL, the last three also with _TRANSITIVE
     #[arg(long, value_name = "LEVEL")]
     compatibility: Option<String>,
-    /// Whether to refuse changes that are compatible but alter values, such as another scale of a decimal
+    /// Whether to refuse all compatible changes that alter values, or none [default: only a new scale or time unit]
     #[arg(long, value_name = "true|false")]
     strict: Option<bool>,
 }
