@@ -36,6 +36,33 @@ pub struct RetentionBounds {
 }
 
 impl TopicPolicy {
+    /// Returns the override of `key` (`retention.ms` or `retention.bytes`) that keeps the most of a topic's records
+    /// without breaking a rule, and no fewer than its `own` overrides do. A topic does not record its creator, so a
+    /// rule for specific users counts if it names the topic.
+    pub fn longest_retention(
+        &self,
+        name: &str,
+        key: &'static str,
+        own: &dyn Lookup,
+        layers: &Layers<'_>,
+    ) -> Option<String> {
+        let rules = || {
+            let selecting = self.rules.iter().filter(|rule| rule.selects(name));
+            selecting.filter(|rule| rule.only.principals.is_empty() || !rule.only.topics.is_empty())
+        };
+        let bounds = rules().flat_map(|rule| &rule.conditions).filter_map(Condition::upper_bound);
+        let most = bounds.filter(|(bounded, _)| *bounded == key).map(|(_, most)| most).min();
+        // The topic's share of a total is what its own setting gave it.
+        let is_counted = key == "retention.bytes" && rules().any(|rule| rule.total_bytes().is_some());
+        let limit = effective(Scope::Topic, key, own, layers).and_then(|value| value.as_integer());
+        let limit = limit.and_then(|limit| u64::try_from(limit).ok());
+        match most {
+            None if !is_counted => Some("-1".to_owned()),
+            Some(most) if !is_counted && limit.is_some_and(|limit| limit < most) => Some(most.to_string()),
+            _ => own.get(key).map(str::to_owned),
+        }
+    }
+
     /// Returns how much the rules allow a topic with a table to retain. The bound on age is extended by the time for
     /// two table commits. Rules for specific users are ignored, because a topic does not record its creator.
     pub fn retention_bounds(&self, name: &str, topic: &TopicConfig, table: &TableConfig) -> RetentionBounds {

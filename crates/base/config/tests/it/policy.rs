@@ -201,3 +201,23 @@ fn no_other_setting_defeats_a_rule_on_retention() {
     let after = &overrides("remote.storage.enable=true max.message.bytes=0");
     assert!(check("rule: retention.ms<=1000", "t", None, TopicChange::Settings { before, after }).is_err());
 }
+
+#[test]
+fn an_undeleted_topic_gets_the_longest_retention_that_the_rules_allow() {
+    let map = |pairs: &[(&str, &str)]| -> chronik_types::SortedMap<String, String> {
+        pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
+    };
+    let rules = "a: retention.ms<=900 on a; b: total.retention.bytes<=5000 on b; c: retention.ms<=1 for eve";
+    let file = map(&[(KEY, rules)]);
+    let layers = chronik_config::Layers { file: &file, ..chronik_config::Layers::none() };
+    let longest = |topic, ms| {
+        let own = map(&[("retention.ms", ms), ("retention.bytes", "70")]);
+        let rules = chronik_config::TopicPolicy::resolve(&layers);
+        ["retention.ms", "retention.bytes"]
+            .map(|key| rules.longest_retention(topic, key, &own, &layers).unwrap())
+    };
+    assert_eq!(longest("a", "100"), ["900", "-1"]);
+    assert_eq!(longest("a", "2000"), ["2000", "-1"], "a rule never makes it shorter than it was");
+    assert_eq!(longest("b", "100"), ["-1", "70"]);
+    assert_eq!(longest("c", "100"), ["-1", "-1"]);
+}

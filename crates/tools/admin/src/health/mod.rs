@@ -18,6 +18,7 @@ mod tables;
 mod tasks;
 mod tier;
 mod transactions;
+mod undelete;
 mod way_back;
 mod zones;
 
@@ -54,6 +55,10 @@ pub fn judge(client: &mut Client, facts: &Facts) -> Vec<Finding> {
         findings.extend(tables(client, facts));
     }
     findings.extend(deferred::check(client, &brokers));
+    // The controller answers this call, so it would cost a timeout while the quorum is in trouble.
+    if !is_in_trouble {
+        findings.extend(undelete::check(client));
+    }
     findings.extend(dead_letters::check(client, is_in_trouble));
     findings
 }

@@ -5,7 +5,7 @@ use chronik_admin::group::GroupOffsets;
 use chronik_admin::text::{joined, named, time};
 use chronik_admin::undelete::{self, Deleted, Undelete};
 use chronik_admin::view::{Cell, View};
-use chronik_admin::{Client, Error, note};
+use chronik_admin::{Client, Error, Owner, note};
 use chronik_types::{ErrorCode, TopicId};
 use serde_json::json;
 
@@ -69,7 +69,8 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
         .field("partition", "Partition", Cell::Id, |(index, _)| *index)
         .field("start", "Start", Cell::Count, |(_, offsets)| offsets.start)
         .field("end", "End", Cell::Count, |(_, offsets)| offsets.end);
-    let notes = notes(&deleted, &name, &undelete, has_retention);
+    let retention = (!has_retention).then(|| retention(&mut client, &name));
+    let notes = notes(&deleted, &name, &undelete, retention);
     printer.document(&json!({
         "name": name, "executed": !arguments.dry_run, "partitions": view, "aborted": aborted, "notes": notes,
     }))?;
@@ -142,12 +143,27 @@ fn begin(client: &mut Client, deleted: &Deleted, arguments: &Arguments) -> Resul
     }
 }
 
+/// Describes the retention of a topic that has not got its own back.
+fn retention(client: &mut Client, name: &str) -> String {
+    let limits = ["retention.ms", "retention.bytes"].into_iter().map(|key| {
+        let value = client.setting(Owner::Topic(name.to_owned()), key)?;
+        Ok(value.filter(|value| value != "-1").map(|value| format!("{key}={value}")))
+    });
+    match limits.filter_map(Result::transpose).collect::<Result<Vec<_>, Error>>() {
+        Ok(limits) if limits.is_empty() => "retention is off".to_owned(),
+        Ok(limits) => {
+            format!("retention is the longest that the rules for topics allow ({})", joined(limits, ", "))
+        }
+        Err(_) => "retention is off as far as the rules for topics allow".to_owned(),
+    }
+}
+
 /// Describes how the undeleted topic differs from the one that was deleted.
 fn notes(
     deleted: &Deleted,
     name: &str,
     Undelete { plan, groups, .. }: &Undelete,
-    has_retention: bool,
+    retention: Option<String>,
 ) -> Vec<String> {
     let mut notes = vec![
         "the topic has a new id: restart its clients, and run `chronik doctor` on any cluster that mirrors it"
@@ -180,13 +196,13 @@ fn notes(
     notes.extend(
         plan.mirror.iter().map(|mirror| format!("switched off: mirror {mirror}; the topic is writable")),
     );
-    if !has_retention {
+    if let Some(retention) = retention {
         let options = plan.retention.iter().map(|(key, value)| match value {
             Some(value) => format!("--set {key}={value}"),
             None => format!("--unset {key}"),
         });
         notes.push(format!(
-            "retention is off, since it may delete records that have just returned. To switch it on: chronik topic alter {name} {}",
+            "{retention}, since the former one may delete records that have just returned. To restore it: chronik topic alter {name} {}",
             joined(options, " ")
         ));
     }

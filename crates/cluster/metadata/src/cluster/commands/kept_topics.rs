@@ -10,14 +10,16 @@ use chronik_types::{ErrorCode, Millis, SortedMap, TopicId};
 
 use super::alter_configs::{VALUE_MAX, record};
 use super::{
-    BATCH_BYTES_MAX, Change, CommandError, Context, Decision, PARTITIONS_MAX, guard_internal_topics,
+    BATCH_BYTES_MAX, Change, CommandError, Context, Decision, PARTITIONS_MAX, crowded, guard_internal_topics,
     past_compaction,
 };
 use crate::cluster::{ConfigResource, Partition, Random, Seed, Topic, configuration};
 use crate::records::{Name, RemoveTopicRecord};
 
-/// The maximum number of kept topics. At this limit, newly deleted topics are not kept; older ones are not evicted.
+/// The maximum number of kept topics. Beyond it, [`crowded::take`] chooses which are given up.
 const KEPT_MAX: usize = 10_000;
+/// The size of the record that ends the keeping of a topic, rounded up.
+const FORGET_BYTES: usize = 64;
 
 /// The setting that is 0 while an undelete is unfinished, so that no producer can append.
 pub(super) const READ_ONLY_KEY: &str = "max.message.bytes";
@@ -33,21 +35,18 @@ pub enum ForgetKeptTopics {
     /// An operator purges the kept topic with this id and name. If its undelete is unfinished, the successor is deleted
     /// too.
     Purged { id: TopicId, name: String },
-    /// The undelete is finished: the successor has all records of the kept topic, and becomes writable.
+    /// The undelete is finished: the successor has all records of the kept topic, and becomes writable. Without
+    /// `restores_retention`, it gets the longest retention that `chronik.topic.rules` allow.
     Returned { id: TopicId, restores_retention: bool },
 }
 
 pub(super) fn decide(context: &Context<'_>, command: ForgetKeptTopics) -> Decision<Change, ()> {
     let state = context.state;
-    let forget = |id| record(&ConfigResource::all_brokers(), &KeptTopic::key(id), None);
     let mut changes = Vec::new();
     match command {
         ForgetKeptTopics::Expired(ids) => {
             let expired = ids.into_iter().filter(|id| state.is_kept(*id) && state.successor(*id).is_none());
-            let ask = |id| {
-                Permit::decide(state.trust(), Deletion::of_topic(Reason::KeptTime, &Name::default(), id))
-            };
-            changes.extend(expired.filter_map(ask).map(|permit| forget(permit.deletion().topic_id)));
+            changes.extend(expired.filter_map(|id| expire(context, id)));
         }
         ForgetKeptTopics::Purged { id, name } => {
             if state.kept_topic(id).is_some_and(|kept| kept.name == name) {
@@ -66,6 +65,15 @@ pub(super) fn decide(context: &Context<'_>, command: ForgetKeptTopics) -> Decisi
                 };
                 if restores_retention {
                     changes.extend(RETENTION_KEYS.map(restore));
+                } else {
+                    let layers = configuration::layers(context);
+                    let rules = TopicPolicy::resolve(&layers);
+                    for key in RETENTION_KEYS {
+                        let longest = rules.longest_retention(&topic.name, key, &kept.settings, &layers);
+                        if longest.as_deref() != Some("-1") {
+                            changes.push(record(&resource, key, longest.map(Name::from)));
+                        }
+                    }
                 }
                 changes.push(restore(READ_ONLY_KEY));
                 changes.push(forget(id));
@@ -73,6 +81,16 @@ pub(super) fn decide(context: &Context<'_>, command: ForgetKeptTopics) -> Decisi
         }
     }
     Decision { changes, reply: () }
+}
+
+fn forget(id: TopicId) -> Change {
+    record(&ConfigResource::all_brokers(), &KeptTopic::key(id), None)
+}
+
+/// Returns the record that ends the keeping of a topic without an operator's request, if that is permitted.
+fn expire(context: &Context<'_>, id: TopicId) -> Option<Change> {
+    let deletion = Deletion::of_topic(Reason::KeptTime, &Name::default(), id);
+    Permit::decide(context.state.trust(), deletion).map(|permit| forget(permit.deletion().topic_id))
 }
 
 /// Refuses to delete a successor whose undelete is unfinished, because it may share remote objects with the kept topic.
@@ -105,16 +123,20 @@ pub(super) fn keep<'a>(context: &Context<'_>, names: impl Iterator<Item = &'a Na
     // Kept topics count against the totals of `chronik.topic.rules`. Otherwise a team could fill the object store and
     // the space for kept logs by deleting its topics again and again.
     let rules = TopicPolicy::resolve(&layers);
-    let all: Vec<_> = state.kept_ids().filter_map(|id| state.kept_topic(id)).collect();
+    let all: Vec<_> = state.kept_ids().filter_map(|id| Some((id, state.kept_topic(id)?))).collect();
     // When space for kept logs is short, brokers prefer the topics that were deleted first. So date this deletion after
     // all earlier ones, even if the clock has gone back.
-    let deleted_at = all.iter().map(|kept| Millis(kept.deleted_at.0 + 1)).fold(context.date, Millis::max);
-    let is_used_up = rules.used_up_by(all.into_iter().map(|kept| {
+    let deleted_at =
+        all.iter().map(|(_, kept)| Millis(kept.deleted_at.0 + 1)).fold(context.date, Millis::max);
+    let is_used_up = rules.used_up_by(all.iter().map(|(_, kept)| {
         let replicas = kept.partitions as u64 * kept.replication_factor as u64;
-        (kept.name, Footprint { replicas, ..Footprint::default() }.with_settings(&kept.settings, &layers))
+        (
+            kept.name.clone(),
+            Footprint { replicas, ..Footprint::default() }.with_settings(&kept.settings, &layers),
+        )
     }));
     let mut bytes = 0;
-    names
+    let mut new: SortedMap<TopicId, (&str, Change)> = names
         .filter(|name| guard_internal_topics::find(context, name).is_none() && !is_used_up(name))
         .filter_map(|name| state.topic_named(name))
         .filter(|topic| topic.partitions.len() as i64 <= PARTITIONS_MAX)
@@ -122,14 +144,31 @@ pub(super) fn keep<'a>(context: &Context<'_>, names: impl Iterator<Item = &'a Na
             let kept = describe(context, topic, deleted_at)?;
             let encode = |kept: &KeptTopic| Some(kept.encode()).filter(|value| value.len() <= VALUE_MAX);
             let value = encode(&kept).or_else(|| encode(&KeptTopic { complete: Vec::new(), ..kept }))?;
-            Some(record(&ConfigResource::all_brokers(), &KeptTopic::key(topic.id), Some(value.into())))
+            let change =
+                record(&ConfigResource::all_brokers(), &KeptTopic::key(topic.id), Some(value.into()));
+            Some((topic.id, (&*topic.name, change)))
         })
-        .take(KEPT_MAX.saturating_sub(state.kept_ids().count()))
-        .take_while(|change| {
-            bytes += change.encode().len();
+        .take_while(|(_, (_, change))| {
+            bytes += change.encode().len() + FORGET_BYTES;
             bytes <= BATCH_BYTES_MAX / 2
         })
-        .collect()
+        .collect();
+    let excess = (state.kept_ids().count() + new.len()).saturating_sub(KEPT_MAX).min(new.len());
+    let mut changes = Vec::new();
+    if excess > 0 {
+        let old = all
+            .iter()
+            .filter(|(id, kept)| state.topic(kept.next_id).is_none() && expire(context, *id).is_some());
+        let old = old.map(|(id, kept)| (&*kept.name, kept.deleted_at, *id));
+        let candidates = old.chain(new.iter().map(|(id, (name, _))| (*name, deleted_at, *id))).collect();
+        for id in crowded::take(candidates, excess) {
+            if new.remove(&id).is_none() {
+                changes.extend(expire(context, id));
+            }
+        }
+    }
+    changes.extend(new.into_values().map(|(_, change)| change));
+    changes
 }
 
 fn describe(context: &Context<'_>, topic: &Topic, deleted_at: Millis) -> Option<KeptTopic> {

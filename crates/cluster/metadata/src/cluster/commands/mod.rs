@@ -19,6 +19,7 @@ mod create_meta_topic;
 mod create_partitions;
 mod create_token;
 mod create_topics;
+mod crowded;
 mod delete_acls;
 mod delete_topics;
 mod elect_leaderless;
