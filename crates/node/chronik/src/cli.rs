@@ -6,6 +6,8 @@ use anyhow::Result;
 use chronik_admin::text::format_error;
 use chronik_commands::output::print::{self, Output};
 use chronik_commands::{Printer, completions};
+use chronik_config::{Scope, find, hide_url_passwords};
+use clap::error::{ContextKind, ContextValue};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::{adopt, dev, examples, format, help, hints, log, start};
@@ -55,7 +57,7 @@ pub fn main() -> ExitCode {
     let cli = parsed.unwrap_or_else(|error| {
         let arguments: Vec<_> = std::env::args_os().skip(1).collect();
         let words: Vec<&str> = arguments.iter().filter_map(|word| word.to_str()).collect();
-        hints::attach(error, &command(), &words).exit()
+        without_secrets(hints::attach(error, &command(), &words)).exit()
     });
     let output = cli.output;
     match run(cli) {
@@ -73,6 +75,22 @@ pub fn main() -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+/// Hides the password in an argument that a usage error quotes: a secret setting's value, or one in a URL.
+fn without_secrets(mut error: clap::Error) -> clap::Error {
+    for kind in [ContextKind::InvalidArg, ContextKind::InvalidValue] {
+        let Some(ContextValue::String(text)) = error.get(kind) else { continue };
+        let is_secret = |key: &str| {
+            find(Scope::Broker, key).map_or(key.ends_with("password"), chronik_config::Key::is_sensitive)
+        };
+        let shown = match text.split_once('=') {
+            Some((key, _)) if is_secret(key) => format!("{key}=[hidden]"),
+            _ => hide_url_passwords(text),
+        };
+        error.insert(kind, ContextValue::String(shown));
+    }
+    error
 }
 
 fn run(cli: Cli) -> Result<ExitCode> {

@@ -112,6 +112,30 @@ fn only_existing_users_can_log_in_and_new_ones_at_once() {
 }
 
 #[test]
+fn config_set_prints_no_password_and_no_command_reads_an_ambiguous_one() {
+    let secured = Secured::start(&[]);
+    let setting =
+        "listener.name.login.plain.sasl.jaas.config=x.PlainLoginModule required user_bob=\"tea§42\";";
+    for form in ["text", "json"] {
+        let said = secured.node.run(&["config", "set", "--broker", "1", setting, "-o", form], "");
+        assert!(said.contains("[hidden]") && !said.contains("tea"), "{said}");
+    }
+    let misplaced = secured.node.try_run(&["config", "describe", setting], "");
+    assert!(String::from_utf8_lossy(&misplaced.stderr).contains("jaas.config=[hidden]"), "{misplaced:?}");
+    let list =
+        |password| secured.run("LOGIN", &secured.login("PLAIN", "bob", password), &["topic", "list"], "");
+    wait_until("the password is in force", || list(r"tea\u00a742").status.success());
+    let file = secured.client("server.properties", &setting.replace("tea", "hush"));
+    for refused in [list("tea§42"), chronik(&["config", "check", file.to_str().unwrap()], "")] {
+        let said = String::from_utf8_lossy(&refused.stderr);
+        assert!(
+            !refused.status.success() && said.contains(r"\u00c2\u00a7") && !said.contains("hush"),
+            "{said}"
+        );
+    }
+}
+
+#[test]
 fn nothing_is_served_before_the_login() {
     let secured = Secured::start(&[]);
     let address = secured.node.listener("LOGIN");

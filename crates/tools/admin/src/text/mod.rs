@@ -149,7 +149,8 @@ pub fn format_error(error: &anyhow::Error) -> String {
             text.push_str(&cause);
         }
     }
-    text
+    // Any layer may have quoted a URL that the user has given with a login.
+    chronik_config::hide_url_passwords(&text)
 }
 
 #[cfg(test)]
@@ -231,5 +232,11 @@ mod tests {
         let error = anyhow::Error::from(source).context("make /proc/nope: no such file").context("start");
         assert_eq!(super::format_error(&error), "start: make /proc/nope: no such file");
         assert_eq!(super::format_error(&anyhow!("why").context("what")), "what: why");
+    }
+
+    #[test]
+    fn an_error_shows_no_password_of_a_url() {
+        let error = anyhow::anyhow!("http://me:hunter2@registry/schemas: refused").context("no answer");
+        assert_eq!(super::format_error(&error), "no answer: http://me:[hidden]@registry/schemas: refused");
     }
 }

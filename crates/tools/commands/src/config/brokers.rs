@@ -1,14 +1,14 @@
 //! `chronik config describe` and `set`: the configs of running brokers.
 
 use anyhow::{Result, bail};
-use chronik_admin::text::setting;
 use chronik_admin::view::{Cell, View};
 use chronik_admin::{Owner, Source};
-use chronik_config::{Scope, find, keys};
+use chronik_config::{Scope, Secret, find, keys};
 use chronik_types::NodeId;
 use serde_json::Value;
 
 use crate::Printer;
+use crate::options::assignment::Assignment;
 use crate::options::connect::Connect;
 use crate::options::settings;
 use crate::terminal::confirm::confirm_loss;
@@ -28,8 +28,8 @@ pub struct Describe {
 #[derive(clap::Args)]
 pub struct Set {
     /// Settings and their values, such as log.cleaner.threads=2
-    #[arg(value_name = "KEY=VALUE", value_parser = setting)]
-    set: Vec<(String, String)>,
+    #[arg(value_name = "KEY=VALUE", value_parser = Assignment::argument)]
+    set: Vec<Secret>,
     /// A setting to remove, so that the config file or the default applies again (may be repeated)
     #[arg(long, short, value_name = "KEY")]
     unset: Vec<String>,
@@ -90,7 +90,12 @@ pub fn describe(arguments: &Describe, printer: &mut Printer) -> Result<()> {
 /// # Errors
 /// A key or value is rejected, in which case nothing is changed.
 pub fn set(arguments: &Set, printer: &mut Printer) -> Result<()> {
-    let changes = settings::changes(&arguments.set, &arguments.unset);
+    let set = Assignment::parse_all(&arguments.set)?;
+    if arguments.unset.iter().any(|key| key.contains('=')) {
+        bail!("--unset takes a key without a value");
+    }
+    let changes =
+        settings::changes(&set.iter().map(Assignment::reveal).collect::<Vec<_>>(), &arguments.unset);
     if changes.is_empty() {
         bail!("nothing to change: give KEY=VALUE or --unset KEY");
     }
@@ -99,7 +104,9 @@ pub fn set(arguments: &Set, printer: &mut Printer) -> Result<()> {
     if !arguments.yes {
         confirm_loss(&mut client, &owner, &changes)?;
     }
-    client.alter_settings(&[(owner.clone(), changes.clone())])?;
-    printer.document(&changes.iter().cloned().collect::<Value>())?;
-    settings::print(printer, &owner, &changes, "is no longer set")
+    client.alter_settings(&[(owner.clone(), changes)])?;
+    let shown: Vec<_> = set.iter().map(|one| (one.key.clone(), one.to_string())).collect();
+    let shown = settings::changes(&shown, &arguments.unset);
+    printer.document(&shown.iter().cloned().collect::<Value>())?;
+    settings::print(printer, &owner, &shown, "is no longer set")
 }

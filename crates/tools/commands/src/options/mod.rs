@@ -1,5 +1,6 @@
 //! Options and arguments that several commands share.
 
+pub(crate) mod assignment;
 pub(crate) mod candidates;
 pub(crate) mod connect;
 pub mod feature_level;

@@ -30,7 +30,11 @@ fn schemas(registry: &mut Registry) -> Result<Vec<Finding>> {
     let versions = registry.list("deleted=true&subjectPrefix=:*:")?;
     let mut findings = vec![Finding::fine(
         "registry",
-        format!("{} has {}", registry.url(), counted(versions.len(), "version")),
+        format!(
+            "{} has {}",
+            chronik_config::hide_url_passwords(registry.url()),
+            counted(versions.len(), "version")
+        ),
     )];
     let mut previous: Option<(&str, Schema)> = None;
     for stored in &versions {
