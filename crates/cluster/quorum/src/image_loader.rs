@@ -20,6 +20,8 @@ pub struct ImageLoader {
     follow: Follow,
     state: Mutex<LoaderState>,
     loads: Changes,
+    /// Notified after each load that may have changed a SCRAM credential.
+    pub scram_changes: Changes,
 }
 
 struct LoaderState {
@@ -43,7 +45,13 @@ impl ImageLoader {
             loaded: None,
             changed_topics: None,
         };
-        Arc::new(ImageLoader { env, follow, state: Mutex::new(state), loads: Changes::default() })
+        Arc::new(ImageLoader {
+            env,
+            follow,
+            state: Mutex::new(state),
+            loads: Changes::default(),
+            scram_changes: Changes::default(),
+        })
     }
 
     /// Queues a committed image and starts the background job if it is not running.
@@ -74,12 +82,19 @@ impl ImageLoader {
             let topics = published.changed_topics();
             let mut state = self.state.lock();
             state.end = published.image.end;
+            let is_scram_same = state
+                .loaded
+                .as_ref()
+                .is_some_and(|before| published.image.state.has_scram_credentials_of(&before.state));
             state.loaded = Some(published.image);
             if let Some(changed) = &mut state.changed_topics {
                 changed.extend(topics);
             }
             drop(state);
             self.loads.notify();
+            if !is_scram_same {
+                self.scram_changes.notify();
+            }
         }
     }
 

@@ -11,6 +11,7 @@ use chronik_types::{Millis, Name};
 
 const VERSION: i16 = 0;
 const CLAIM_TAG: u32 = 10_000;
+const ACCOUNT_TAG: u32 = 10_001;
 
 /// A user or client (`KafkaPrincipal`). It is shown as in ACLs: `User:alice`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,6 +24,8 @@ pub struct Principal {
     pub by_token: bool,
     /// The groups in the user's OAUTHBEARER token, if its listener reads them.
     pub claim: Option<GroupsClaim>,
+    /// The SCRAM account whose password or delegation token the user has proved. The login ends with it.
+    pub account: Option<i64>,
 }
 
 impl fmt::Display for Principal {
@@ -39,7 +42,7 @@ impl Principal {
 
     /// Returns a principal of type `User`.
     pub fn user(name: &str) -> Principal {
-        Principal { kind: "User".into(), name: name.into(), by_token: false, claim: None }
+        Principal { kind: "User".into(), name: name.into(), by_token: false, claim: None, account: None }
     }
 
     /// Parses text like `User:alice`. The type defaults to `User`.
@@ -70,7 +73,7 @@ impl Principal {
         to.string(&self.kind);
         to.string(&self.name);
         to.bool(self.by_token);
-        to.tag_count(u32::from(self.claim.is_some()));
+        to.tag_count(u32::from(self.claim.is_some()) + u32::from(self.account.is_some()));
         if let Some(claim) = &self.claim {
             let start = to.begin_tag(CLAIM_TAG);
             to.i64(claim.issued.0);
@@ -78,6 +81,11 @@ impl Principal {
             for name in &claim.names {
                 to.string(name);
             }
+            to.end_tag(start);
+        }
+        if let Some(account) = self.account {
+            let start = to.begin_tag(ACCOUNT_TAG);
+            to.i64(account);
             to.end_tag(start);
         }
         to.into_record()
@@ -96,15 +104,17 @@ impl Principal {
         let kind = from.string("type")?;
         let name = from.string("name")?;
         let mut principal =
-            Principal { kind, name, by_token: from.bool("token authenticated")?, claim: None };
+            Principal { kind, name, by_token: from.bool("token authenticated")?, claim: None, account: None };
         from.tags(|tag, from| {
             if tag == CLAIM_TAG {
                 let issued = Millis(from.i64("issued")?);
                 let names = from.array::<[Name; 1]>("groups", 1, |from| from.string("group"))?;
                 principal.claim =
                     Some(GroupsClaim { issued, names: names.iter().map(ToString::to_string).collect() });
+            } else if tag == ACCOUNT_TAG {
+                principal.account = Some(from.i64("account")?);
             }
-            Ok(tag == CLAIM_TAG)
+            Ok(matches!(tag, CLAIM_TAG | ACCOUNT_TAG))
         })?;
         from.end()?;
         Ok(principal)
@@ -125,7 +135,7 @@ mod tests {
         assert!(Principal::read(&Bytes::from_static(b"\0\x01")).is_err());
         let claim =
             GroupsClaim { issued: Millis(7), names: (0..1000).map(|number| number.to_string()).collect() };
-        let member = Principal { claim: Some(claim), ..Principal::user("alice") };
+        let member = Principal { claim: Some(claim), account: Some(3), ..Principal::user("alice") };
         assert_eq!(Principal::read(&member.write()), Ok(member));
     }
 }

@@ -11,6 +11,7 @@ use chronik_broker_core::limits::unsent::Unread;
 use chronik_metadata::cluster::{Broker, ClusterState};
 use chronik_runtime::wait::Wait;
 use chronik_security::Principal;
+use chronik_security::sasl::JaasEntry;
 use chronik_telemetry::Instances;
 use chronik_types::lock::Mutex;
 use chronik_types::{BrokerEpoch, Name, NodeId};
@@ -83,6 +84,8 @@ pub(crate) struct Client {
     pub(crate) was_near: AtomicBool,
     /// Whether an authorized follower has fetched on this connection.
     is_follower: AtomicBool,
+    /// Whether a request that only nodes send has been authorized on this connection.
+    pub(crate) has_acted_as_node: AtomicBool,
     /// The broker whose heartbeats use this connection.
     pub(crate) broker: Mutex<Option<(NodeId, BrokerEpoch)>>,
     /// The name and version of the client's software (KIP-511).
@@ -112,6 +115,7 @@ impl Client {
             referrals: Mutex::default(),
             was_near: AtomicBool::new(false),
             is_follower: AtomicBool::new(false),
+            has_acted_as_node: AtomicBool::new(false),
             broker: Mutex::default(),
             software: Mutex::default(),
             telemetry: Mutex::default(),
@@ -124,6 +128,22 @@ impl Client {
 
     pub(crate) fn is_node(&self) -> bool {
         self.peer.listener == Listener::Controller || self.is_follower.load(Ordering::Relaxed)
+    }
+
+    /// Whether another node has opened this connection: it has sent a request that only nodes send, or has logged in to
+    /// a listener for nodes under the name that this node uses there.
+    pub(crate) fn is_between_nodes(&self, cluster: &Cluster) -> bool {
+        let listener = &self.peer.listener_name;
+        let is_for_nodes =
+            self.peer.listener == Listener::Controller || *listener == cluster.options.listeners.inter_broker;
+        let has_own_name = || {
+            let config = cluster.config();
+            let own =
+                config.security.listener(listener).and_then(|security| JaasEntry::own(&security.sasl).ok());
+            let principal = self.principal.load();
+            !principal.by_token && own.is_some_and(|own| own.option("username") == Some(&*principal.name))
+        };
+        self.has_acted_as_node.load(Ordering::Relaxed) || (is_for_nodes && has_own_name())
     }
 
     /// Returns the connection's sequence number.

@@ -25,6 +25,7 @@ use chronik_wire::{
 };
 
 use crate::api::{loggers, node_configs};
+use crate::auth::account::AccountWatch;
 use crate::auth::login::Login;
 use crate::client::{Client, Peer};
 use crate::context::RequestContext;
@@ -57,6 +58,9 @@ pub enum CloseReason {
     /// The broker serves no clients at the moment.
     #[error("this broker is fenced until its disk answers again")]
     Suspended,
+    /// The SCRAM user whose password or delegation token the client has logged in with was deleted.
+    #[error("its user was deleted")]
+    UserDeleted,
     /// A handler or check asked to close the connection, for example after a failed produce with acks=0.
     #[error("{0}")]
     Closed(String),
@@ -123,6 +127,9 @@ pub struct Connection {
     has_produced: bool,
     /// How many of the requests in progress are expensive.
     expensive: usize,
+    /// Whether the client has yet to log in. Afterwards, `account` is set if the login can end with its user.
+    awaits_login: bool,
+    account: Option<Box<AccountWatch>>,
 }
 
 impl Connection {
@@ -132,6 +139,8 @@ impl Connection {
         let client = Arc::new(Client::new(peer, number, unread));
         let in_progress = VecDeque::new();
         Connection {
+            awaits_login: client.login.is_some(),
+            account: None,
             shared,
             client,
             in_progress,
@@ -169,6 +178,27 @@ impl Connection {
     /// Returns the reason, if the connection must be closed once its responses are written.
     pub fn is_over(&self) -> Option<CloseReason> {
         self.over.clone().map(CloseReason::Closed)
+    }
+
+    /// Checks that the client's user has not been deleted, and wakes the task when that happens. Connections between
+    /// nodes stay, so that a wrong deletion does not stop the cluster.
+    ///
+    /// # Errors
+    /// The connection must be closed.
+    pub fn check_account(&mut self, cx: &Context<'_>) -> Result<(), CloseReason> {
+        // The principal is stored together with the end of the login, within one poll of this connection.
+        if self.awaits_login && self.is_authenticated() {
+            self.awaits_login = false;
+            self.account = AccountWatch::of(&self.client.principal.load()).map(Box::new);
+        }
+        let cluster = &self.shared.cluster;
+        if self.account.as_mut().is_some_and(|account| account.poll_deleted(cluster, cx).is_ready()) {
+            if !self.client.is_between_nodes(cluster) {
+                return Err(CloseReason::UserDeleted);
+            }
+            self.account = None;
+        }
+        Ok(())
     }
 
     /// Rejects oversized requests before authentication (`sasl.server.max.receive.size`). The limit is capped
@@ -412,6 +442,7 @@ impl Connection {
     ///
     /// Errors: the connection must be closed.
     pub fn poll_answer(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Outgoing>, CloseReason>> {
+        self.check_account(cx)?;
         // Polling the timer also wakes the connection when the throttle ends.
         if self.throttled_until.as_mut().is_some_and(|(_, over)| over.as_mut().poll(cx).is_ready()) {
             self.throttled_until = None;

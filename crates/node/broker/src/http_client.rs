@@ -5,6 +5,7 @@
 //! Kafka requests. If the leader runs Chronik, a batch is sent in an Envelope, so that the leader applies the client's
 //! ACLs and quotas too.
 
+use std::future::{pending, poll_fn};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,6 +36,7 @@ use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::{ErrorCode, Millis, Name, NodeId, Offset, PartitionIndex};
 use chronik_wire::{ApiKey, Listener, RequestHeader, TopicKey};
 
+use crate::auth::account::AccountWatch;
 use crate::auth::login::{self, Credentials};
 use crate::client::{Client, Identification, Peer};
 use crate::context::RequestContext;
@@ -141,9 +143,32 @@ impl HttpClient {
         &self.validity
     }
 
-    /// Whether the client logged in with a token that has since expired. The token's group claims are then invalid too.
+    /// Whether the client logged in with a token that has since expired, or as a SCRAM user who has since been deleted.
+    /// The token's group claims are then invalid too.
     pub fn has_expired(&self) -> bool {
-        matches!(self.validity, Validity::Until(end) if end <= self.context.cluster().env.now())
+        let cluster = self.context.cluster();
+        let Principal { name, account, .. } = self.principal();
+        matches!(self.validity, Validity::Until(end) if end <= cluster.env.now())
+            || account.is_some_and(|account| !cluster.image().state.has_scram_account(name, account))
+    }
+
+    /// Completes when the SCRAM user that the client has logged in as is deleted, and never after another login.
+    pub async fn deleted(&self) {
+        let Some(mut account) = AccountWatch::of(self.principal()) else { return pending().await };
+        poll_fn(|cx| account.poll_deleted(self.context.cluster(), cx)).await;
+    }
+
+    /// Whether the client may read these topics or, with `None`, every topic. A refusal is not audited.
+    pub fn may_read(&self, topics: Option<&[&str]>) -> bool {
+        let may = |name: &str| self.context.may(Operation::Read, ResourceType::Topic, name);
+        match topics {
+            Some(topics) => topics.iter().all(|name| may(name)),
+            // The wildcard stands for the topics that are gone or yet to come. The others may have a DENY.
+            None => {
+                let image = self.context.cluster().image();
+                may("*") && image.state.topics().all(|topic| topic.is_internal() || may(&topic.name))
+            }
+        }
     }
 
     /// Returns secret bytes that change with the user's password; `None` if the user has none, or was deleted.

@@ -25,6 +25,7 @@ use std::time::Duration;
 
 use chronik_broker::{LOGIN_MAX, Peer};
 use chronik_schema::Json;
+use futures_util::future::{Either, select};
 use hyper::body::Incoming;
 use hyper::header::{self, HeaderValue};
 use hyper::server::conn::http1;
@@ -76,7 +77,13 @@ impl Service {
         // Without vectored writes, hyper copies each response into a buffer that the connection keeps, and that the
         // memory budget does not count.
         http.writev(true);
-        let mut connection = pin!(http.serve_connection(TokioIo::new(stream), service_fn(answer)));
+        let mut connection = pin!(async {
+            let served = pin!(http.serve_connection(TokioIo::new(stream), service_fn(answer)));
+            match select(pin!(session.user_deleted()), served).await {
+                Either::Left(_) => Ok(()),
+                Either::Right((ended, _)) => ended,
+            }
+        });
         let ended = match tokio::time::timeout(LOGIN_MAX, &mut connection).await {
             Ok(ended) => ended,
             Err(_) if session.is_authenticated() => connection.await,

@@ -7,6 +7,7 @@
 //! As on the broker's listener, a connection has 30 s and ten requests to log in. An anonymous client's `Host` header
 //! must be one of this node's host names.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
@@ -16,9 +17,11 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use chronik_broker::{Credentials, HttpClient, Identification, LOGIN_REQUESTS_MAX, Node, Peer};
 use chronik_security::Principal;
-use chronik_types::lock::Mutex;
+use futures_util::future::{Either, select};
 use hyper::header::{self, HeaderValue};
 use hyper::http::request::Parts;
+use tokio::sync::Notify;
+use chronik_types::lock::Mutex;
 
 use crate::reply::Reply;
 
@@ -33,6 +36,8 @@ pub(crate) struct Session {
     /// The client as the connection identifies it. On a SASL listener it is only used to log in.
     connected: HttpClient,
     last_login: Mutex<Option<(HeaderValue, Instant, HttpClient)>>,
+    /// Notified when `last_login` is replaced.
+    logged_in: Notify,
     until_authenticated: Mutex<Option<Box<dyn Send>>>,
     /// The failed attempts to log in: requests with wrong credentials and, until the first login, requests without any.
     refusals: AtomicU32,
@@ -49,6 +54,7 @@ impl Session {
             node: Arc::clone(node),
             peer,
             last_login: Mutex::default(),
+            logged_in: Notify::new(),
             until_authenticated: Mutex::new(Some(until_authenticated)),
             refusals: AtomicU32::new(0),
         }
@@ -58,6 +64,17 @@ impl Session {
     pub(crate) fn is_authenticated(&self) -> bool {
         matches!(self.peer.identification, Identification::Known(_))
             || self.until_authenticated.lock().is_none()
+    }
+
+    /// Completes when the SCRAM user of the connection's last login is deleted.
+    pub(crate) async fn user_deleted(&self) {
+        loop {
+            let last = self.last_login.lock().as_ref().map(|(.., client)| client.clone());
+            let client = last.as_ref().unwrap_or(&self.connected);
+            if let Either::Left(_) = select(pin!(client.deleted()), pin!(self.logged_in.notified())).await {
+                return;
+            }
+        }
     }
 
     /// Returns whether the connection must be closed after this response.
@@ -141,6 +158,7 @@ impl Session {
         let client = self.connected.log_in(credentials(sent.to_str().ok()?)?).await?;
         let until = Instant::now() + REMEMBERED_FOR;
         *self.last_login.lock() = Some((sent.clone(), until, client.clone()));
+        self.logged_in.notify_one();
         Some(client)
     }
 }

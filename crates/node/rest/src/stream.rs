@@ -2,13 +2,14 @@
 //! is written.
 //!
 //! The records are produced in rounds, each like a separate request, so the login, the ACLs and the limits are checked
-//! again for every round. If a whole round fails, its error is the last line of the response.
+//! again for every round. A SCRAM login lasts until its user is deleted, so a new password does not end a stream. If a
+//! whole round fails, its error is the last line of the response.
 
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_broker::Party;
+use chronik_broker::{HttpClient, Party};
 use futures_util::{StreamExt, stream};
 use http_body_util::{BodyExt, Either, StreamBody};
 use hyper::Method;
@@ -47,7 +48,15 @@ pub(crate) async fn answer(
     let budget = service.node.budget().clone();
     let service = Arc::clone(service);
     let session = Arc::clone(session);
-    let mut records = Records { service, session, head, body: Some(body), buffer, scan: Scan::default() };
+    let mut records = Records {
+        service,
+        session,
+        head,
+        body: Some(body),
+        buffer,
+        scan: Scan::default(),
+        scram_login: None,
+    };
     let first = records.produce().await?.ok_or_else(|| Reply::error(400, "The body has no record."))?;
     let rest = stream::unfold(Some(records), |records| async move {
         let mut records = records?;
@@ -71,6 +80,7 @@ struct Records {
     body: Option<Incoming>,
     buffer: Buffer,
     scan: Scan,
+    scram_login: Option<HttpClient>,
 }
 
 impl Records {
@@ -78,7 +88,11 @@ impl Records {
     async fn produce(&mut self) -> Result<Option<Reply>, Reply> {
         self.receive().await?;
         let Some(len) = std::mem::take(&mut self.scan).round_len() else { return Ok(None) };
-        let client = self.session.client(&self.head).await?;
+        let client = match &self.scram_login {
+            Some(client) => client.for_next_request(),
+            None => self.session.client(&self.head).await?,
+        };
+        self.scram_login = client.principal().account.map(|_| client.clone());
         while let Some(debt) = client.quota_debt(false) {
             tokio::time::sleep(debt).await;
         }

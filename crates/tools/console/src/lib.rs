@@ -237,7 +237,10 @@ async fn render(console: Arc<Console>, from: IpAddr, request: Request, page: Pag
     };
     let permits =
         if head.uri.path().starts_with(LOGIN_PATH) { &console.login_permits } else { &console.page_permits };
-    let user = console.sessions.find(&head.headers).map(|session| Party::User((*session.user).into()));
+    let user = console
+        .sessions
+        .find(&*console.node, &head.headers)
+        .map(|session| Party::User((*session.user).into()));
     let owner = Owner {
         party: user.unwrap_or(Party::Anonymous(from)),
         address: Some(from),

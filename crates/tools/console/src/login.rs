@@ -157,6 +157,8 @@ pub(crate) fn log_in(visit: &Visit) -> Result<Answer> {
     let is_enabled =
         |mechanism: &Mechanism| of_listener.sasl.mechanisms.iter().any(|name| **name == *mechanism.name());
     let with_password = |mechanism: &Mechanism| *mechanism != Mechanism::OauthBearer;
+    // Look the account up first, so that the password of a deleted user cannot open a session of a new one.
+    let account = visit.console.node.scram_account(user);
     let mut refusal = None;
     // Try GSSAPI last, so that the KDC sees only passwords that no other mechanism has accepted.
     for mechanism in Mechanism::ALL.into_iter().rev().filter(with_password).filter(is_enabled) {
@@ -167,7 +169,9 @@ pub(crate) fn log_in(visit: &Visit) -> Result<Answer> {
         };
         match visit.client_as(Some(security.clone())).brokers() {
             Ok(_) => {
-                let cookie = visit.console.sessions.begin(Session::new(user, mechanism, security, None));
+                let mut session = Session::new(user, mechanism, security, None);
+                session.account = account.filter(|_| matches!(mechanism, Mechanism::Scram(_)));
+                let cookie = visit.console.sessions.begin(session);
                 let next = response::redirect(own_path(visit.field("next")));
                 return Ok(Answer::Other(with_cookie(visit, next, &cookie)));
             }

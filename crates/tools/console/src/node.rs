@@ -68,6 +68,21 @@ pub trait LocalNode: Send + Sync {
         change: Option<&str>,
     ) -> Result<Option<AuditRecord>, ErrorCode>;
 
+    /// Whether a client of `listener` at `address` may read these topics or, with `None`, every topic.
+    fn may_read(
+        &self,
+        listener: &Endpoint,
+        address: IpAddr,
+        principal: Principal,
+        topics: Option<&[&str]>,
+    ) -> bool;
+
+    /// Returns the id of a SCRAM user's account, which is another if the user is deleted and made again.
+    fn scram_account(&self, user: &str) -> Option<i64>;
+
+    /// Whether the account that [`LocalNode::scram_account`] has returned still exists.
+    fn has_scram_account(&self, user: &str, account: i64) -> bool;
+
     /// Audits a login that has failed before it reached the listener.
     fn audit_failed_login(&self, listener: &Endpoint, address: IpAddr, failed: FailedLogin<'_>);
 

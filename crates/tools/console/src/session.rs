@@ -1,8 +1,8 @@
 //! Login sessions, for clusters that require authentication.
 //!
 //! Sessions are kept in memory only. A session holds the visitor's credentials, with which the client logs in again for
-//! each page. It ends after a period of inactivity, after `chronik.console.session.max.ms`, or when the node stops. The
-//! browser identifies it by an `HttpOnly`, `SameSite=Strict` cookie.
+//! each page. It ends after a period of inactivity, after `chronik.console.session.max.ms`, when its SCRAM user is
+//! deleted, or when the node stops. The browser identifies it by an `HttpOnly`, `SameSite=Strict` cookie.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -47,6 +47,8 @@ pub(crate) struct Session {
     pub security: Security,
     /// The OpenID provider's tokens, if the visitor has logged in there.
     pub grant: Option<Arc<Grant>>,
+    /// The user's SCRAM account, if the visitor has logged in with its password.
+    pub account: Option<i64>,
     mechanism: Mechanism,
     began: Instant,
 }
@@ -60,6 +62,7 @@ impl Session {
             token: secret().into(),
             security,
             grant,
+            account: None,
             mechanism,
             began: Instant::now(),
         }
@@ -116,11 +119,13 @@ impl Sessions {
     }
 
     /// Returns the request's session, if any, and resets its idle timer.
-    pub(crate) fn find(&self, headers: &HeaderMap) -> Option<Session> {
+    pub(crate) fn find(&self, node: &dyn LocalNode, headers: &HeaderMap) -> Option<Session> {
         let id = cookie(headers, &self.cookie)?;
         let mut by_id = self.by_id.lock();
         let (used, session) = by_id.get_mut(id)?;
-        if used.elapsed() > IDLE_MAX || session.began.elapsed() > self.age_max {
+        let is_deleted =
+            session.account.is_some_and(|account| !node.has_scram_account(&session.user, account));
+        if is_deleted || used.elapsed() > IDLE_MAX || session.began.elapsed() > self.age_max {
             by_id.remove(id);
             return None;
         }

@@ -58,7 +58,7 @@ impl Visit {
         asked: &Parts,
         form: &[u8],
     ) -> Visit {
-        let session = console.sessions.find(&asked.headers);
+        let session = console.sessions.find(&*console.node, &asked.headers);
         let query = asked.uri.query().unwrap_or_default();
         let fields = form_urlencoded::parse(query.as_bytes()).chain(form_urlencoded::parse(form));
         let fields = fields.map(|(name, value)| (name.into_owned(), value.into_owned())).collect();

@@ -46,7 +46,12 @@ fn a_command_is_refused_below_the_version_that_has_its_records() {
             ..Default::default()
         };
         let users = AlterScramCredentials { upsertions: vec![user], deletions: Vec::new() };
-        let token = CreateToken { token: DelegationTokenRecord::default(), lifetime_ms: 9, renewal_ms: 9 };
+        let token = CreateToken {
+            token: DelegationTokenRecord::default(),
+            lifetime_ms: 9,
+            renewal_ms: 9,
+            account: None,
+        };
         let outcomes = [
             (7, allow_from(cluster, "10.0.0.1")),
             (11, cluster.ask(users).remove(0).1),

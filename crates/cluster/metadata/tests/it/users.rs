@@ -29,11 +29,46 @@ fn each_user_is_handled_separately_and_named_once() {
     let deletions = vec![(name("alice"), 1), (name("nobody"), 1)];
     cluster.ask(AlterScramCredentials { upsertions: Vec::new(), deletions });
     expect![[r#"
-        11 USER_SCRAM_CREDENTIAL_RECORD v0 name: "alice", mechanism: 1, salt: b"", stored_key: b"", server_key: b"", iterations: 4096
+        11 USER_SCRAM_CREDENTIAL_RECORD v0 name: "alice", mechanism: 1, salt: b"", stored_key: b"", server_key: b"", iterations: 4096, account: 12
         -> [("", Err(CommandError { code: UNACCEPTABLE_CREDENTIAL, message: Some("The user has no name.") })), ("alice", Ok(())), ("bob", Err(CommandError { code: DUPLICATE_RESOURCE, message: Some("The request names this user twice. Send one request for each credential.") })), ("few", Err(CommandError { code: UNACCEPTABLE_CREDENTIAL, message: Some("Use 4096 to 16384 iterations.") })), ("many", Err(CommandError { code: UNACCEPTABLE_CREDENTIAL, message: Some("Use 4096 to 16384 iterations.") })), ("odd", Err(CommandError { code: UNSUPPORTED_SASL_MECHANISM, message: Some("Use SCRAM-SHA-256 or SCRAM-SHA-512.") }))]
         12 REMOVE_USER_SCRAM_CREDENTIAL_RECORD v0 name: "alice", mechanism: 1
         -> [("alice", Ok(())), ("nobody", Err(CommandError { code: RESOURCE_NOT_FOUND, message: Some("Cannot delete a user credential that does not exist. Check the name and the mechanism.") }))]
     "#]].assert_eq(&cluster.transcript);
+}
+
+#[test]
+fn a_user_who_is_deleted_loses_her_tokens_and_her_account() {
+    let mut cluster = Cluster::of(1);
+    let set = |cluster: &mut Cluster, mechanism| {
+        let upsertions = vec![credential("alice", mechanism, 4096)];
+        cluster.ask(AlterScramCredentials { upsertions, deletions: Vec::new() });
+    };
+    let delete = |cluster: &mut Cluster, mechanism| {
+        cluster.ask(AlterScramCredentials {
+            upsertions: Vec::new(),
+            deletions: vec![(name("alice"), mechanism)],
+        });
+    };
+    let create = |cluster: &mut Cluster, owner: &str, account| {
+        let owner = name(owner);
+        let (requester, token_id) = (owner.clone(), owner.clone());
+        let token = DelegationTokenRecord { owner, requester, token_id, ..Default::default() };
+        cluster.ask(CreateToken { token, lifetime_ms: 1000, renewal_ms: 1000, account }).is_ok()
+    };
+    set(&mut cluster, 1);
+    let account = cluster.state().scram_account("alice").unwrap();
+    assert!(create(&mut cluster, "User:alice", Some(account)) && create(&mut cluster, "User:bob", None));
+    // Neither a new password nor the deletion of one of two credentials ends anything.
+    set(&mut cluster, 1);
+    set(&mut cluster, 2);
+    delete(&mut cluster, 1);
+    delete(&mut cluster, 1);
+    assert!(cluster.state().has_scram_account("alice", account) && cluster.state().tokens().len() == 2);
+    delete(&mut cluster, 2);
+    assert_eq!(cluster.state().tokens().map(|token| &*token.owner).collect::<Vec<_>>(), ["User:bob"]);
+    set(&mut cluster, 2);
+    assert!(!cluster.state().has_scram_account("alice", account));
+    assert!(!create(&mut cluster, "User:alice", Some(account)));
 }
 
 #[test]
@@ -46,8 +81,10 @@ fn tokens_end_when_they_must() {
         token_id: name(id),
         ..Default::default()
     };
-    let _ = cluster.ask(CreateToken { token: token("one"), lifetime_ms: 1000, renewal_ms: 100 });
-    let _ = cluster.ask(CreateToken { token: token("short"), lifetime_ms: -5, renewal_ms: 100 });
+    let _ =
+        cluster.ask(CreateToken { token: token("one"), lifetime_ms: 1000, renewal_ms: 100, account: None });
+    let _ =
+        cluster.ask(CreateToken { token: token("short"), lifetime_ms: -5, renewal_ms: 100, account: None });
     for (id, by, ends_in_ms) in [
         ("one", "User:bob", Some(500)),
         ("one", "User:alice", Some(5000)),
@@ -58,7 +95,8 @@ fn tokens_end_when_they_must() {
     ] {
         let _ = cluster.ask(AlterToken { id: name(id), by: name(by), ends_in_ms });
     }
-    let _ = cluster.ask(CreateToken { token: token("removed"), lifetime_ms: -5, renewal_ms: 100 });
+    let _ =
+        cluster.ask(CreateToken { token: token("removed"), lifetime_ms: -5, renewal_ms: 100, account: None });
     let _ = cluster.ask(AlterToken { id: name("removed"), by: name("User:alice"), ends_in_ms: None });
     cluster.ask(RemoveExpiredTokens);
     cluster.ask(RemoveExpiredTokens);

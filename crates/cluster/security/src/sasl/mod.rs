@@ -84,6 +84,11 @@ pub trait Accounts {
     /// out which users exist.
     fn scram(&self, hash: Hash, user: &str) -> Credential;
 
+    /// Returns the id of the account that [`Accounts::scram`] has a credential of; see [`Principal::account`].
+    fn scram_account(&self, _user: &str) -> Option<i64> {
+        None
+    }
+
     /// Returns the SCRAM credential, owner and expiry of a delegation token.
     fn token(&self, hash: Hash, id: &str) -> Option<TokenAccount>;
 

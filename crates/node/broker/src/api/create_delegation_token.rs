@@ -79,6 +79,7 @@ async fn create(
             .filter(|ms| *ms > 0)
             .map_or(lifetime, |ms| ms.min(lifetime)),
         renewal_ms: config.renewal_ms,
+        account: context.principal.account,
     };
     let token = context.cluster().ask_and_await_brokers(command).await?.map_err(|refused| refused.code)?;
     Ok((token, token_hmac(secret.reveal(), &id)))

@@ -25,6 +25,7 @@ use chronik_types::{ErrorCode, Millis};
 use chronik_wire::ApiKey;
 use futures_util::future::join_all;
 
+use crate::auth::decoy;
 use crate::auth::keytabs::Keytabs;
 use crate::auth::known_passwords::KnownPasswords;
 use crate::auth::provider_keys::ProviderKeys;
@@ -304,17 +305,20 @@ pub(crate) fn check(
     let mut mechanisms = security.sasl.mechanisms.iter().filter_map(|name| Mechanism::from_name(name));
     mechanisms.find_map(|mechanism| {
         let accounts = KnownAccounts::new(cluster, logins, security, mechanism);
-        let (user, is_right) = match (mechanism, credentials) {
+        let (user, is_right, account) = match (mechanism, credentials) {
             (Mechanism::OauthBearer, Credentials::Bearer(token)) => return accounts.bearer(token),
             (Mechanism::Plain, Credentials::Basic(user, password)) => {
-                (user, accounts.has_password(user, password))
+                (user, accounts.has_password(user, password), None)
             }
-            (Mechanism::Scram(hash), Credentials::Basic(user, password)) => {
-                (user, accounts.scram(hash, user).is_of_password(hash, password))
-            }
+            (Mechanism::Scram(hash), Credentials::Basic(user, password)) => (
+                user,
+                accounts.scram(hash, user).is_of_password(hash, password),
+                accounts.scram_account(user),
+            ),
             _ => return None,
         };
-        is_right.then(|| Identity { principal: Principal::user(user), expires: None })
+        is_right
+            .then(|| Identity { principal: Principal { account, ..Principal::user(user) }, expires: None })
     })
 }
 
@@ -350,7 +354,6 @@ pub(crate) async fn await_provider_keys(cluster: &Cluster, provider_keys: &Provi
 struct KnownAccounts<'a> {
     image: Arc<MetadataImage>,
     jaas: Option<&'a str>,
-    decoy_secret: u128,
     cluster: &'a Cluster,
     logins: &'a Logins,
     bearer: &'a BearerConfig,
@@ -368,8 +371,6 @@ impl<'a> KnownAccounts<'a> {
         KnownAccounts {
             image: cluster.image(),
             jaas: security.sasl.jaas.get(mechanism.name()).map(Secret::reveal),
-            // The incarnation id serves as a secret: it is new in every run and only sent to controllers.
-            decoy_secret: cluster.incarnation.as_u128(),
             cluster,
             logins,
             bearer: &security.sasl.bearer,
@@ -392,6 +393,8 @@ impl Accounts for KnownAccounts<'_> {
     }
 
     fn scram(&self, hash: Hash, user: &str) -> Credential {
+        // Make the decoy for every name, so that an unknown one takes no longer.
+        let decoy = decoy::credential(&self.image.state, hash, user);
         match self.image.state.scram_credential(user, hash.code()) {
             Some(record) => Credential {
                 salt: record.salt.to_vec(),
@@ -399,8 +402,12 @@ impl Accounts for KnownAccounts<'_> {
                 stored_key: record.stored_key.to_vec(),
                 server_key: record.server_key.to_vec(),
             },
-            None => Credential::decoy(hash, user, self.decoy_secret),
+            None => decoy,
         }
+    }
+
+    fn scram_account(&self, user: &str) -> Option<i64> {
+        self.image.state.scram_account(user)
     }
 
     fn token(&self, hash: Hash, id: &str) -> Option<TokenAccount> {
@@ -420,9 +427,10 @@ impl Accounts for KnownAccounts<'_> {
         }
         let password = token_password(&token_hmac(secret.reveal(), id));
         let salt = self.cluster.env.random().to_be_bytes().to_vec();
+        let account = token.owner.strip_prefix("User:").and_then(|owner| self.scram_account(owner));
         Some(TokenAccount {
             credential: Credential::of_password(hash, &password, salt, *ITERATIONS.start()),
-            owner: Principal { by_token: true, ..Principal::parse(&token.owner) },
+            owner: Principal { by_token: true, account, ..Principal::parse(&token.owner) },
             expires,
         })
     }

@@ -109,6 +109,9 @@ impl RequestContext {
         name: &str,
     ) -> Result<(), ErrorCode> {
         self.check(operation, resource, name)?;
+        if operation == Operation::ClusterAction {
+            self.client.has_acted_as_node.store(true, std::sync::atomic::Ordering::Relaxed);
+        }
         self.audit_read(operation, resource, name);
         Ok(())
     }

@@ -26,6 +26,11 @@ impl Node {
         Inspection { quorum: self.shared.cluster.quorum.inspect(), image: self.shared.cluster.image() }
     }
 
+    /// Returns the node's metadata image. Unlike [`Node::inspect`], this does not wait for the quorum's lock.
+    pub fn image(&self) -> Arc<MetadataImage> {
+        self.shared.cluster.image()
+    }
+
     /// Returns the metadata log's batches, committed or not, from the one containing `from` or from the log start.
     ///
     /// # Errors

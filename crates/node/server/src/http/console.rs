@@ -72,6 +72,24 @@ impl LocalNode for ConsoleNode {
         client.authorize_cluster(operation, change)
     }
 
+    fn may_read(
+        &self,
+        listener: &Endpoint,
+        address: IpAddr,
+        principal: Principal,
+        topics: Option<&[&str]>,
+    ) -> bool {
+        self.node.http_client(Arc::clone(&listener.listener), address, Arc::new(principal)).may_read(topics)
+    }
+
+    fn scram_account(&self, user: &str) -> Option<i64> {
+        self.node.image().state.scram_account(user)
+    }
+
+    fn has_scram_account(&self, user: &str, account: i64) -> bool {
+        self.node.image().state.has_scram_account(user, account)
+    }
+
     fn audit_failed_login(&self, listener: &Endpoint, address: IpAddr, failed: FailedLogin<'_>) {
         let client =
             self.node.http_client(Arc::clone(&listener.listener), address, Arc::new(Principal::anonymous()));

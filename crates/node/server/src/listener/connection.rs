@@ -231,6 +231,7 @@ impl<T: Transport> Socket<T> {
     /// (`Stuck`) or the connection must yield (`Forward`).
     fn turns(&mut self, cx: &mut Context<'_>) -> Result<Step, Ended> {
         loop {
+            self.connection.check_account(cx)?;
             let read = self.read(cx)?;
             self.answer(cx)?;
             let written = self.write(cx)?;

@@ -17,6 +17,6 @@ crate::subcommands! {
     Join(groups::Arguments) => groups::join,
     /// Remove a user from groups
     Leave(groups::Arguments) => groups::leave,
-    /// Delete users' passwords and groups; sessions that are open continue until they end
+    /// Delete users' passwords, groups and delegation tokens, and end their sessions
     Delete(delete::Arguments) => delete::run,
 }

@@ -93,7 +93,8 @@ fn error(connector: &Connector, instance: &Instance) -> Markup {
         p { code.cause { (root_cause(&trace)) } }
         details { summary { "Stack trace" } pre { (trace) } }
         p.quiet {
-            @if connector.redactor().hides_messages() { "Messages are hidden, since they may quote a config provider's secrets." }
+            @if !connector.is_readable { "Messages are hidden, since they may quote records that you may not read." }
+            @else if connector.redactor().hides_messages() { "Messages are hidden, since they may quote a config provider's secrets." }
             @else { "Values of the connector's settings are replaced with their keys, in brackets." }
             " The worker's log has the original."
         }

@@ -3,7 +3,8 @@
 //! There is no way to know which settings are secret: a password may be part of a URL, or have any key. Every value is
 //! therefore replaced with its key, except for a few harmless keys of Connect itself. Values from a config provider
 //! (`${file:...}`) are known only to the worker and cannot be searched for. For such a connector, the trace keeps its
-//! exception classes and frames, and all messages are hidden.
+//! exception classes and frames, and all messages are hidden. So it is for a visitor who may not read the records that
+//! a message could quote.
 
 use std::sync::LazyLock;
 

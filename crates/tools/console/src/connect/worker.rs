@@ -1,15 +1,16 @@
 //! A client of a Connect worker's REST API. The worker's responses may quote secrets, so the body of an error response,
 //! or of one that cannot be parsed, is never shown.
 
-use std::cell::Cell;
+use std::cell::{Cell, LazyCell};
 
 use anyhow::{Context, Result};
 use axum::http::StatusCode;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
-use chronik_config::ConnectConfig;
+use chronik_config::{ConnectConfig, Endpoint};
 use chronik_net::url::{self, Body, Limits};
 use chronik_runtime::audit::{AuditRecord, Outcome};
+use chronik_security::Principal;
 use chronik_types::acl::Operation;
 use chronik_types::{ErrorCode, SortedMap};
 use serde::Deserialize;
@@ -25,6 +26,7 @@ const LIMITS: Limits = Limits { time: REQUEST_TIMEOUT, bytes: 16 << 20 };
 pub(super) struct Worker<'a> {
     visit: &'a Visit,
     config: &'a ConnectConfig,
+    identity: (&'a Endpoint, Principal),
     /// The audit log's record of the change that is about to be sent.
     record: Cell<Option<AuditRecord>>,
 }
@@ -33,6 +35,9 @@ pub(super) struct Worker<'a> {
 pub(super) struct Connector {
     pub status: Status,
     info: Option<Info>,
+    /// Whether the visitor may read all records that the connector's errors could quote.
+    #[serde(skip)]
+    pub is_readable: bool,
 }
 
 #[derive(Deserialize)]
@@ -77,7 +82,14 @@ impl Connector {
     }
 
     pub(super) fn redactor(&self) -> Redactor<'_> {
-        Redactor::new(self.info.as_ref().map(|info| &info.config))
+        Redactor::new(self.info.as_ref().filter(|_| self.is_readable).map(|info| &info.config))
+    }
+
+    /// Returns the topics of a sink that lists them. Any other connector may handle the records of any topic.
+    fn topics(&self) -> Option<Vec<&str>> {
+        let config = &self.info.as_ref().filter(|_| self.status.kind.as_deref() == Some("sink"))?.config;
+        let listed = config.get("topics")?.as_deref().filter(|topics| !topics.trim().is_empty())?;
+        Some(listed.split(',').map(str::trim).collect())
     }
 
     /// Returns the stack trace of one of its instances, without secrets.
@@ -99,8 +111,8 @@ impl<'a> Worker<'a> {
         })?;
         let (listener, principal) = visit.identity(&mut visit.client())?;
         let operation = if change.is_some() { Operation::Alter } else { Operation::DescribeConfigs };
-        let record =
-            node.authorize(listener, visit.address, principal, operation, change).map_err(|code| {
+        let record = node.authorize(listener, visit.address, principal.clone(), operation, change).map_err(
+            |code| {
                 if code == ErrorCode::RequestTimedOut {
                     let message = "The audit log has not recorded your earlier changes yet. Try again.";
                     return Failure::new(StatusCode::SERVICE_UNAVAILABLE, message);
@@ -109,8 +121,9 @@ impl<'a> Worker<'a> {
                     StatusCode::FORBIDDEN,
                     format!("This needs the right {operation:?} on the cluster."),
                 )
-            })?;
-        Ok(Worker { visit, config, record: Cell::new(record) })
+            },
+        )?;
+        Ok(Worker { visit, config, identity: (listener, principal), record: Cell::new(record) })
     }
 
     /// Returns all connectors by their names.
@@ -118,7 +131,18 @@ impl<'a> Worker<'a> {
         let answer = self.send("GET", "/connectors?expand=status&expand=info")?;
         self.visit.visitor.keep(answer.len())?;
         let advice = "has answered, but not with a list of connectors; check chronik.console.connect.url";
-        Ok(serde_json::from_slice(&answer).map_err(|_| self.failure(advice))?)
+        let mut all: SortedMap<String, Connector> =
+            serde_json::from_slice(&answer).map_err(|_| self.failure(advice))?;
+        let (listener, principal) = &self.identity;
+        let may_read = |topics: Option<&[&str]>| {
+            self.visit.console.node.may_read(listener, self.visit.address, principal.clone(), topics)
+        };
+        let may_read_all = LazyCell::new(|| may_read(None));
+        for connector in all.values_mut().filter(|one| one.instances().any(|it| it.trace.is_some())) {
+            connector.is_readable =
+                connector.topics().map_or_else(|| *may_read_all, |topics| may_read(Some(&topics)));
+        }
+        Ok(all)
     }
 
     /// Sends a request without a body, and returns the body of a successful answer.

@@ -22,6 +22,8 @@ pub struct CreateToken {
     pub lifetime_ms: i64,
     /// How long the token is valid without being renewed, in ms.
     pub renewal_ms: i64,
+    /// The SCRAM account with which the requester has logged in.
+    pub account: Option<i64>,
 }
 
 pub(super) fn decide(
@@ -30,6 +32,11 @@ pub(super) fn decide(
 ) -> Decision<Change, Result<DelegationTokenRecord, CommandError>> {
     if !context.state.metadata_version().has_delegation_tokens() {
         return Decision::reply(Err(CommandError::code(ErrorCode::UnsupportedVersion)));
+    }
+    // The request may have been on its way while its user was deleted.
+    let requester = command.token.requester.strip_prefix("User:").unwrap_or_default();
+    if command.account.is_some_and(|account| !context.state.has_scram_account(requester, account)) {
+        return Decision::reply(Err(CommandError::code(ErrorCode::DelegationTokenAuthorizationFailed)));
     }
     if principals(&command.token).any(|principal| principal.len() > PRINCIPAL_BYTES_MAX) {
         return Decision::reply(Err(CommandError::code(ErrorCode::InvalidRequest)));

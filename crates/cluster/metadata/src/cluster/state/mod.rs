@@ -15,6 +15,7 @@ mod nodes;
 mod partition;
 mod partition_set;
 mod partitions;
+mod scram;
 mod snapshot;
 mod topics;
 

@@ -4,6 +4,7 @@
 //! normalized with SASLprep.
 
 mod client;
+mod decoy;
 mod message;
 mod server;
 
@@ -111,27 +112,7 @@ impl Credential {
         let derived = Credential::of_password(hash, password, self.salt.clone(), self.iterations);
         aws_lc_rs::constant_time::verify_slices_are_equal(&derived.stored_key, &self.stored_key).is_ok()
     }
-
-    /// Returns a fake credential for an unknown user, which matches no password. Like a real one, its salt is stable
-    /// for a given user, as long as `secret` is unchanged.
-    pub fn decoy(hash: Hash, user: &str, secret: u128) -> Credential {
-        let of = |what: &[u8]| {
-            let key = hash.hmac(&secret.to_be_bytes(), what);
-            hash.hmac(key.as_ref(), user.as_bytes()).as_ref().to_vec()
-        };
-        let mut salt = of(b"salt");
-        salt.truncate(DECOY_SALT_BYTES);
-        Credential {
-            salt,
-            iterations: *ITERATIONS.start(),
-            stored_key: of(b"stored"),
-            server_key: of(b"server"),
-        }
-    }
 }
-
-/// The length of the salts that Kafka's tools generate (`ScramFormatter.secureRandomBytes`: 130 bits as text).
-const DECOY_SALT_BYTES: usize = 25;
 
 #[cfg(test)]
 mod tests;

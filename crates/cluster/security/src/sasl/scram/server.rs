@@ -83,7 +83,8 @@ impl Server {
             (token.credential, Principal { by_token: true, ..token.owner }, Some(token.expires))
         } else {
             check_authorization(&authorization, &user)?;
-            (accounts.scram(self.hash, &user), Principal::user(&user), None)
+            let principal = Principal { account: accounts.scram_account(&user), ..Principal::user(&user) };
+            (accounts.scram(self.hash, &user), principal, None)
         };
         let nonce = format!("{nonce}{:032x}", self.nonce);
         let answer = format!("r={nonce},s={},i={}", encode(&credential.salt), credential.iterations);

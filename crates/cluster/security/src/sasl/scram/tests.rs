@@ -143,4 +143,8 @@ fn unknown_users_look_like_known_ones() {
     assert_eq!(decoy, Credential::decoy(Hash::Sha256, "bob", 1));
     assert_ne!(decoy.salt, Credential::decoy(Hash::Sha256, "eve", 1).salt);
     assert_ne!(decoy.salt, Credential::decoy(Hash::Sha256, "bob", 2).salt);
+    let binary = decoy.clone().resembling(&[200; 40], 8192);
+    assert_eq!((binary.salt.len(), binary.salt.is_ascii(), binary.iterations), (40, false, 8192));
+    let text = decoy.resembling(b"1f8kq0zx3m9w7c2v5b6n4a1s0d", 4096).salt;
+    assert!((23..=26).contains(&text.len()) && text.iter().all(u8::is_ascii_alphanumeric), "{text:?}");
 }

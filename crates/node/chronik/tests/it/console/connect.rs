@@ -54,6 +54,12 @@ fn looking_and_acting_need_their_rights_and_show_no_secret() {
 
     node.run(&["acl", "add", "alice", "describe-configs", "cluster"], "");
     wait_until("she may look", || alice.ask("GET", "/connectors", &[], "").status == 200);
+    for page in pages.clone().map(|path| alice.see(&path)) {
+        page.says("java.io.IOException: [hidden]");
+        assert!(!page.body.contains("is refused"), "a message may quote a record: {}", page.body);
+    }
+    node.run(&["acl", "add", "alice", "read", "topic:*"], "");
+    wait_until("she may read", || alice.see("/connectors").body.contains("is refused"));
     for page in pages.map(|path| alice.see(&path)) {
         page.says("1 task failed");
         page.says("java.io.IOException: [db.login] is refused");

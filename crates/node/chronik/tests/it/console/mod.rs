@@ -2,6 +2,7 @@
 //! requests are rejected.
 
 mod connect;
+mod deleted_user;
 
 use std::fmt::Write as _;
 use std::io::{Read, Write};
