@@ -139,7 +139,7 @@ fn what_contradicts_itself_is_refused() {
     let error = format!("{:#}", without_file(&[], &["log.retention.hours=0"]).unwrap_err());
     assert!(error.contains("log.retention.hours=0 would keep nothing"), "{error}");
     let error = without_file(&[], &["log.dirs"]).unwrap_err().to_string();
-    assert_eq!(error, "--set log.dirs: expected key=value");
+    assert_eq!(error, "--set number 1: expected key=value");
     let error = without_file(&[("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://0.0.0.0:9092")], &[]);
     assert!(format!("{:#}", error.unwrap_err()).contains("cannot connect to the advertised address"));
     let missing = Arguments { config: Some("/no/such/file".into()), set: Vec::new() };
