@@ -120,3 +120,34 @@ def test_failover_and_failback(servers):
         column = writers["current"].offsets["current", index]
         column[column.index(offset)] = load.UNACKED
     load.verify(first.bootstrap, "current", [writers["current"], successors["current"], returned])
+
+
+def test_a_running_producer_with_the_id_of_a_copied_one_loses_nothing(servers):
+    def send(producer, topic, name, count):
+        for number in range(count):
+            producer.produce(topic, f"{name} {number}", partition=0, timestamp=now_ms)
+            assert producer.flush(proc.DEADLINE) == 0
+
+    source, target = (sites.site(servers).start() for _ in range(2))
+    now_ms = int(time.time() * 1000)
+    # Both clusters give their first producer the id 0.
+    old, new = (Producer({"bootstrap.servers": site.bootstrap, "enable.idempotence": True})
+                for site in (source, target))
+    send(new, client.create_topic(target.bootstrap, "own"), "new", 1)
+    counts = {client.create_topic(source.bootstrap, "copied", config={"message.timestamp.type": kind}): count
+              for kind, count in [("LogAppendTime", 3), ("CreateTime", 3), ("CreateTime", 9)]}
+    for topic, count in counts.items():
+        send(old, topic, "old", count)
+    mirror = sites.Mirror(target, "old", source.bootstrap)
+    mirror.start(*counts)
+    mirror.wait_copied(source, counts)
+    mirror("forward")
+    # A forwarded batch waits until the topic is writable, since the source takes it for the other producer's.
+    for topic in counts:
+        new.produce(topic, "forwarded", partition=0, timestamp=now_ms)
+    mirror.wait_until("the batches are retried", lambda: new.poll(0) or mirror.metric("forwarded_bytes_total") > 700)
+    mirror("stop", "--yes")
+    for topic, count in counts.items():
+        send(new, topic, "new", 4)
+        values = [message.value().decode() for message in client.read_messages(target.bootstrap, topic)]
+        assert values[count:] == ["forwarded", "new 0", "new 1", "new 2", "new 3"]

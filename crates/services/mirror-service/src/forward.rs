@@ -13,7 +13,7 @@ use chronik_client::Error;
 use chronik_client::peers::Purpose;
 use chronik_client::route::{Leader, TopicRef};
 use chronik_log::ProducerSummary;
-use chronik_records::batch::{OwnedHeader, Validated};
+use chronik_records::batch::{Entries, Entry, Header, OwnedHeader, Validated, has_records_of};
 use chronik_replica::partition::Partition;
 use chronik_runtime::blocking;
 use chronik_runtime::wait::{Wait, run_until};
@@ -25,7 +25,7 @@ use chronik_wire::messages::produce_response::PartitionProduceResponse;
 use futures_util::future::{BoxFuture, join_all};
 
 use crate::Mirrors;
-use crate::copy::batch_at;
+use crate::copy::bytes_at;
 use crate::mirror::Mirror;
 use crate::source::{TIMEOUT, explain};
 use crate::unmoved::Producers;
@@ -36,6 +36,8 @@ const CONNECTIONS: u64 = 8;
 const IN_FLIGHT_BYTES_MAX: usize = 64 << 20;
 /// The last version of Produce that identifies topics by name and does not implicitly add partitions to transactions.
 const VERSION_MAX: i16 = 11;
+const SHARED_ID: &str = "A producer of the mirror's source has the same producer id. This producer can write after the \
+                         cut-over, or after a restart.";
 
 /// A batch that is admitted for forwarding.
 pub(crate) struct Batch {
@@ -150,13 +152,13 @@ impl Mirrors {
             let (places, batches): (Vec<usize>, Vec<Batch>) = request.into_iter().unzip();
             let mirror = Arc::clone(&batches[0].sent.mirror);
             let answers = send(&batches, connection);
-            let sent: Vec<_> = places.into_iter().zip(batches.into_iter().map(|batch| batch.sent)).collect();
+            let sent: Vec<_> = places.into_iter().zip(batches).collect();
             let outcomes = Arc::clone(&outcomes);
             let done = Wait::new();
             ended.push(Arc::clone(&done));
             Arc::clone(&mirror.tasks).spawn(async move {
                 let answers = answers.await;
-                let finish = |(at, sent): (usize, Sent)| {
+                let finish = |(at, Batch { sent, batch, .. }): (usize, Batch)| {
                     let answer = answers.as_ref().map_err(Error::clone).and_then(|answers| {
                         let name = &sent.partition.name;
                         answers
@@ -166,7 +168,7 @@ impl Mirrors {
                     });
                     let outcomes = &outcomes;
                     async move {
-                        let outcome = sent.await_return(answer).await;
+                        let outcome = sent.await_return(batch, answer).await;
                         outcomes.lock()[at] = outcome;
                     }
                 };
@@ -277,7 +279,11 @@ fn send(batches: &[Batch], connection: u64) -> BoxFuture<'static, Result<Answers
 
 impl Sent {
     /// Given the source's `answer`, waits until the mirror has copied the batch back and committed it here.
-    async fn await_return(mut self, answer: Result<PartitionProduceResponse, Error>) -> Outcome {
+    async fn await_return(
+        mut self,
+        batch: Validated,
+        answer: Result<PartitionProduceResponse, Error>,
+    ) -> Outcome {
         self.is_appended =
             answer.as_ref().is_ok_and(|one| one.error_code.is_none() && one.base_offset >= self.end);
         let Sent { mirror, partition, header, epoch, end, .. } = &self;
@@ -332,16 +338,25 @@ impl Sent {
         }
         // Check that the batch at that offset is ours: a source that has lost records reuses their offsets. An offset
         // below our log end at the time of sending is possible only for an idempotent producer's retry.
-        let read = {
-            let partition = Arc::clone(partition);
-            let epoch = *epoch;
-            move || batch_at(&partition, epoch, base)
-        };
-        let identity = |batch: &OwnedHeader| {
-            let batch = batch.view();
+        let may_share_id = self.may_share_id();
+        let identity = |batch: Header<'_>| {
             batch.has_producer().then(|| (batch.producer_id(), batch.producer_epoch(), batch.base_sequence()))
         };
+        let read = {
+            let (partition, epoch) = (Arc::clone(partition), *epoch);
+            move || {
+                let bytes = bytes_at(&partition, epoch, base)?;
+                let Some(Ok(found)) = Entries::new(&bytes).next() else { return Ok(None) };
+                let is_other = may_share_id
+                    && matches!(found, Entry::Batch(found) if has_records_of(found, &batch) == Some(false));
+                Ok::<_, String>(Some((identity(found.describe().view()), is_other)))
+            }
+        };
         let found = blocking::run(mirror.env(), read).await;
+        if let Ok(Some((_, true))) = found {
+            // The source has taken the batch for a retry of another producer's.
+            return Err(Refused::retriable(SHARED_ID));
+        }
         // If the log no longer has a batch at that offset, use the producer state to check that ours was appended.
         let was_here = || {
             let sent = header.view();
@@ -353,8 +368,8 @@ impl Sent {
             !sent.has_producer() || partition.with_log(|log, _| log.producers().any(has_passed)) == Some(true)
         };
         let is_own = found
-            .is_ok_and(|found| found.map_or_else(was_here, |found| identity(&found) == identity(header)));
-        if !is_own || base < *end && identity(header).is_none() {
+            .is_ok_and(|found| found.map_or_else(was_here, |(found, _)| found == identity(header.view())));
+        if !is_own || base < *end && !header.view().has_producer() {
             return Err(left());
         }
         let log_start_offset = partition.offsets().map_or(Offset::NONE, |offsets| offsets.log_start);
@@ -368,7 +383,20 @@ impl Sent {
         })
     }
 
+    /// Whether the producer id is below this cluster's own range, so that both clusters may have given it out.
+    fn may_share_id(&self) -> bool {
+        let own_ids_from = self.mirror.coordinators.cluster.config.load().transactions.producer_id_min;
+        (0..own_ids_from.0).contains(&self.header.view().producer_id().0)
+    }
+
     fn refused(&self, error: &Error) -> Refused {
+        // A producer's first batch is out of order or fenced only if the source knows another producer by its id.
+        if matches!(error.code(), ErrorCode::OutOfOrderSequenceNumber | ErrorCode::InvalidProducerEpoch)
+            && self.header.view().base_sequence() == 0
+            && self.may_share_id()
+        {
+            return Refused::retriable(SHARED_ID);
+        }
         let forwards =
             self.partition.settings().topic.mirrored.as_ref().is_some_and(|of| of.state.forwards());
         if error.code() == ErrorCode::MessageTooLarge && !forwards {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_broker_core::produce::{Arrival, Forwarder, ProduceHook, Refused, Route};
-use chronik_config::{TimestampType, TopicConfig, Writer};
+use chronik_config::{TopicConfig, Writer};
 use chronik_coordinator::Producer;
 use chronik_records::batch::Validated;
 use chronik_replica::partition::Partition;
@@ -23,34 +23,6 @@ const MIRRORED_SCHEMAS: &str =
     "The registry's topic is read-only while it mirrors another cluster. Write at the source.";
 const TRANSACTIONAL: &str =
     "Transactions are not forwarded to a mirror's source. They go on after the cut-over.";
-const SHARED_ID: &str = "A producer of the mirror's source has written to this partition with the same producer id. \
-                         Restart this producer.";
-
-impl Mirrors {
-    /// Refuses a batch that the log would drop as a duplicate of a copied batch, although its timestamp differs. Such a
-    /// batch comes from another producer with the same id, which it got from another source, or from this cluster
-    /// before mirroring began.
-    fn check_retry(&self, arrival: &Arrival<'_>) -> Result<(), Refused> {
-        let own_ids_from = self.coordinators.cluster.config.load().transactions.producer_id_min;
-        let header = arrival.header.filter(|header| {
-            (0..own_ids_from.0).contains(&header.producer_id().0)
-                && !header.is_transactional()
-                && header.max_timestamp().0 >= 0
-                && arrival.topic.timestamp_type == TimestampType::CreateTime
-        });
-        let Some(header) = header else { return Ok(()) };
-        let partition = arrival.partition;
-        match partition.with_log(|log, _| log.original_of(header)).flatten() {
-            Some((offset, timestamp))
-                if timestamp != header.max_timestamp()
-                    && partition.end_of_copy().is_none_or(|end| offset < end) =>
-            {
-                Err(Refused::new(ErrorCode::OutOfOrderSequenceNumber, SHARED_ID))
-            }
-            _ => Ok(()),
-        }
-    }
-}
 
 impl ProduceHook for Mirrors {
     fn hold(
@@ -67,7 +39,7 @@ impl ProduceHook for Mirrors {
 
     fn admit(&self, arrival: &mut Arrival<'_>) -> Result<Route, Refused> {
         if arrival.topic.writer != Writer::Mirror {
-            return self.check_retry(arrival).map(|()| Route::Append);
+            return Ok(Route::Append);
         }
         // Never forward writes to the schema topic: only the source's registry may write to it.
         if self.coordinators.cluster.internal_topic(&arrival.partition.name.topic).is_some() {
@@ -86,7 +58,7 @@ impl ProduceHook for Mirrors {
             }
             return Err(Refused::retriable(TRANSACTIONAL));
         }
-        self.check_retry(arrival).map(|()| Route::Forward)
+        Ok(Route::Forward)
     }
 
     fn forwarder(self: Arc<Self>) -> Option<Box<dyn Forwarder>> {

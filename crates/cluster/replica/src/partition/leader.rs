@@ -265,6 +265,7 @@ impl Partition {
             may_be_replaced: is_replicated
                 && (sent.may_be_fenced || self.dir().is_handing_over() || leading.is_handing_over(sent.at)),
             first_verified: None,
+            shared_id: sent.may_share_id.then(|| state.end_of_copy().unwrap_or(Offset::ZERO)),
         });
         self.abort_mirrored(state, now)?;
         let header = batch.header();

@@ -145,11 +145,7 @@ impl Partition {
 
     /// Returns the offset of the first batch that is not the source's, if the topic's mirror has ended.
     pub fn end_of_copy(&self) -> Option<Offset> {
-        let state = self.state.lock();
-        let of = state.settings.topic.mirrored.as_ref().filter(|of| !of.state.is_read_only())?;
-        let log = state.log.as_ref()?;
-        let own = log.epochs().iter().find(|(epoch, _)| *epoch >= of.first_own_epoch);
-        Some(own.map_or(log.end_offset(), |(_, first)| *first))
+        self.state.lock().end_of_copy()
     }
 
     /// Returns the leader epoch to report with an offset at the end of the log. For a mirror that is the epoch of the
@@ -170,6 +166,13 @@ pub(super) fn is_last_or_later(log: &Log, epoch: LeaderEpoch) -> bool {
 }
 
 impl PartitionState {
+    pub(super) fn end_of_copy(&self) -> Option<Offset> {
+        let of = self.settings.topic.mirrored.as_ref().filter(|of| !of.state.is_read_only())?;
+        let log = self.log.as_ref()?;
+        let own = log.epochs().iter().find(|(epoch, _)| *epoch >= of.first_own_epoch);
+        Some(own.map_or(log.end_offset(), |(_, first)| *first))
+    }
+
     pub(super) fn leads_mirror(&self) -> bool {
         matches!(&self.role, Role::Leader(leading) if leading.appender == Appender::Mirror)
     }

@@ -51,6 +51,8 @@ pub struct Sent {
     pub predecessor_error: Option<ErrorCode>,
     /// Whether the controller may have fenced this broker.
     pub may_be_fenced: bool,
+    /// Whether the producer id is below this cluster's own range, so that another cluster may have given it out too.
+    pub may_share_id: bool,
 }
 
 impl AppendOptions {

@@ -39,7 +39,7 @@ use apply::{Applied, Checked, NotApplied};
 use fetcher::{Fetched, Fetcher, FetcherId, Group, Transfer};
 use lag::Lag;
 use position::{CopyError, Gap, Gaps, Position};
-pub(crate) use prepare::batch_at;
+pub(crate) use prepare::bytes_at;
 use prepare::{Assigned, History, Prepared};
 use width::Width;
 

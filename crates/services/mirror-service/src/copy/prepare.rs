@@ -162,19 +162,23 @@ async fn raise_epochs(
 }
 
 /// Reads the header of the batch that holds `offset`, if the local log has one. Blocks.
-pub(crate) fn batch_at(
+fn batch_at(
     partition: &Partition,
     epoch: LeaderEpoch,
     offset: Offset,
 ) -> Result<Option<OwnedHeader>, String> {
+    let bytes = bytes_at(partition, epoch, offset)?;
+    Ok(Entries::new(&bytes).next().and_then(Result::ok).map(Entry::describe))
+}
+
+/// Reads the batch that [`batch_at`] describes. Returns no bytes if there is none.
+pub(crate) fn bytes_at(partition: &Partition, epoch: LeaderEpoch, offset: Offset) -> Result<Vec<u8>, String> {
     let read = partition.with_log(|log, _| {
         let is_there = (log.local_start_offset()..log.end_offset()).contains(&offset);
         is_there.then(|| log.read(offset, 0, offset.next(), true))
     });
-    let Some(slice) = read.ok_or("the log is closed")? else { return Ok(None) };
-    let bytes =
-        partition.load(epoch, &slice.map_err(|error| error.to_string())?).map_err(|code| code.to_string())?;
-    Ok(Entries::new(&bytes).next().and_then(Result::ok).map(Entry::describe))
+    let Some(slice) = read.ok_or("the log is closed")? else { return Ok(Vec::new()) };
+    partition.load(epoch, &slice.map_err(|error| error.to_string())?).map_err(|code| code.to_string())
 }
 
 fn read_position(one: &Assigned, history: History, leader: Leader) -> Result<Prepared, CopyError> {

@@ -84,7 +84,11 @@ impl Log {
         }
         let header = batch.header();
         let marker = if header.is_control() { marker_in(header, batch.body()) } else { None };
-        if let Some(original) = self.check_producer(header, marker, origin, circumstances)? {
+        let mut checked = self.check_producer(header, marker, origin, circumstances);
+        if let Some(copied_end) = circumstances.shared_id.filter(|_| !header.is_control()) {
+            checked = self.check_shared_id(batch, checked, copied_end);
+        }
+        if let Some(original) = checked? {
             return Ok(self.duplicate(original));
         }
         // A transaction marker cannot be made smaller, nor can a schedule's batch (see `LogOptions::is_schedule`). Such
@@ -157,13 +161,6 @@ impl Log {
             self.note(header, marker_of(entry));
         }
         Ok(rolled)
-    }
-
-    /// If this batch would be treated as a duplicate, returns the first offset and the highest timestamp of the
-    /// original.
-    pub fn original_of(&self, header: Header<'_>) -> Option<(Offset, Millis)> {
-        let original = self.producers.check(header, self.end, SequenceContext::default()).ok()??;
-        Some((original.first_offset, original.timestamp))
     }
 
     /// Whether a client's batch would be refused for a gap in its sequence, given that the producer's previous batch

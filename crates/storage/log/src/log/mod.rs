@@ -35,6 +35,7 @@ mod replace;
 mod retention;
 mod retries;
 mod roll;
+mod shared_ids;
 mod small_files;
 mod sync;
 mod sync_states;

@@ -134,16 +134,24 @@ impl Producer {
 
     fn enter_epoch(&mut self, epoch: ProducerEpoch) {
         if epoch != self.epoch {
-            self.batches.clear();
-            self.inherited = 0;
-            self.may_lack_batches = false;
+            self.forget_batches();
             self.epoch = epoch;
         }
+    }
+
+    fn forget_batches(&mut self) {
+        self.batches.clear();
+        self.inherited = 0;
+        self.may_lack_batches = false;
     }
 
     /// Records an appended batch. Returns whether it begins a transaction.
     pub(super) fn add_batch(&mut self, header: Header<'_>) -> bool {
         self.enter_epoch(header.producer_epoch());
+        if header.base_sequence() == 0 && !follows(self.last_sequence(), 0) {
+            // Another producer has taken the id over. Its next batches are no retries of the remembered ones.
+            self.forget_batches();
+        }
         if self.leader_epoch != header.leader_epoch() {
             self.leader_epoch = header.leader_epoch();
             self.batches.drain(..self.batches.len().saturating_sub(INHERITED_MAX));

@@ -44,6 +44,17 @@ pub enum ProducerError {
         /// The retriable error for the client.
         code: ErrorCode,
     },
+    /// The batch has the sequence numbers of a stored batch, but other records.
+    #[error(
+        "another producer with the id {producer_id} has written offset {offset} with the same sequence number: \
+        restart this producer, so that it gets an id of its own"
+    )]
+    SharedId {
+        /// The id of both producers.
+        producer_id: ProducerId,
+        /// The first offset of the stored batch.
+        offset: Offset,
+    },
     /// A batch outside of a transaction while the producer has one open.
     #[error(
         "producer {producer_id} has a transaction open, but its batch for offset {offset} is not part of it"
@@ -69,7 +80,9 @@ impl ProducerError {
     pub fn code(&self) -> ErrorCode {
         match self {
             ProducerError::InvalidEpoch { .. } => ErrorCode::InvalidProducerEpoch,
-            ProducerError::OutOfOrderSequence { .. } => ErrorCode::OutOfOrderSequenceNumber,
+            ProducerError::OutOfOrderSequence { .. } | ProducerError::SharedId { .. } => {
+                ErrorCode::OutOfOrderSequenceNumber
+            }
             ProducerError::PredecessorMissing { code, .. } => *code,
             ProducerError::InvalidTxnState { .. } => ErrorCode::InvalidTxnState,
             ProducerError::CoordinatorFenced { .. } => ErrorCode::TransactionCoordinatorFenced,

@@ -98,6 +98,13 @@ impl Producers {
         }
     }
 
+    /// Whether the producer id has no open transaction, and no remembered batch at or after `offset`.
+    pub(crate) fn is_idle_since(&self, id: ProducerId, offset: Offset) -> bool {
+        self.entries.get(id).is_none_or(|entry| {
+            entry.transaction().is_none() && entry.batches.back().is_none_or(|last| last.last_offset < offset)
+        })
+    }
+
     /// Whether the producer has a transaction open, in this epoch.
     pub(crate) fn has_transaction(&self, id: ProducerId, epoch: ProducerEpoch) -> bool {
         self.entries.get(id).is_some_and(|entry| entry.epoch == epoch && entry.transaction().is_some())

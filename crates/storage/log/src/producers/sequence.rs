@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use chronik_types::{ErrorCode, ProducerEpoch};
+use chronik_types::{ErrorCode, Offset, ProducerEpoch};
 
 /// For how long after a refusal, or a change of leader, a missing batch may yet arrive.
 pub const REORDERING_MAX: Duration = Duration::from_secs(5);
@@ -27,6 +27,9 @@ pub struct SequenceContext {
     pub may_be_replaced: bool,
     /// For a batch that begins a transaction: the sequence number of the batch that was verified first (KAFKA-18202).
     pub first_verified: Option<i32>,
+    /// Set if another producer may have the batch's producer id, as after mirroring. The value is the offset below
+    /// which the log was copied from another cluster, or 0.
+    pub shared_id: Option<Offset>,
 }
 
 /// A position in a producer's sequence.
@@ -52,7 +55,8 @@ pub(super) fn decide(
     first: SequencePosition,
     circumstances: SequenceContext,
 ) -> Verdict {
-    let SequenceContext { predecessor_error, is_new_leader, may_be_replaced, first_verified } = circumstances;
+    let SequenceContext { predecessor_error, is_new_leader, may_be_replaced, first_verified, .. } =
+        circumstances;
     let predecessor_error =
         if chronik_types::planted!(JudgeBatchAfterRefusal) { None } else { predecessor_error };
     let expected = match last.filter(|last| last.epoch != ProducerEpoch::NONE) {

@@ -103,15 +103,6 @@ pub fn mirror(mirror: &Mirror, progress: &Progress) -> Vec<Finding> {
     findings
 }
 
-/// Returns a warning about the producer ids that [`Mirror::colliding_producers`] has found, if there are any.
-pub fn colliding_producers(mirror: &str, ids: &[i64]) -> Option<Finding> {
-    let text = format!("{mirror}: producers of this cluster have ids that also occur in mirrored partitions");
-    let remedy =
-        "restart them before they write to those topics, which could drop their batches as duplicates";
-    let ids: Vec<String> = ids.iter().map(ToString::to_string).collect();
-    (!ids.is_empty()).then(|| Finding::warning(ABOUT, text, remedy).because(named(&ids)))
-}
-
 /// Reports the topics that neither cluster accepts writes for, because a cut-over failed and the source is still
 /// fenced.
 fn held(name: &str, progress: &Progress) -> Option<Finding> {

@@ -27,7 +27,7 @@ pub use balance::balance;
 pub use cluster::{Judged, NO_QUORUM_REMEDY, Trouble, disks, free_space, partitions, quorum};
 pub use deferred::deferred;
 pub use finding::{Finding, Severity, by_cause};
-pub use mirrors::{colliding_producers, mirror, try_source};
+pub use mirrors::{mirror, try_source};
 pub use network::network;
 pub use schedules::{all_schedule_ids, schedule, schedule_ids};
 pub use tables::{has_tables, table, tables};

@@ -1,15 +1,11 @@
 //! A mirror's progress: its topics, combined with the status that each broker reports.
 
 use chronik_calls::DescribeMirrors;
-use chronik_config::stored::{ProducerIdMin, Stored};
 use chronik_metadata::mirror::Status;
-use chronik_types::{NodeId, SortedMap, SortedSet};
+use chronik_types::{NodeId, SortedMap};
 
 use super::{GroupStatus, Mirror, MirrorState, Mirrored, PartitionStatus, UnmovedProducer};
-use crate::{Client, Error, Topic, platform};
-
-/// A producer is in use if it has written this recently.
-const IN_USE_MS: i64 = 600_000;
+use crate::{Client, Error};
 
 /// What the brokers report about a mirror.
 #[derive(Default)]
@@ -128,33 +124,5 @@ impl Mirror {
         progress.unmoved.sort_by_key(key);
         progress.unmoved.dedup_by(|a, b| a.topic == b.topic && a.producer_id == b.producer_id);
         Ok(progress)
-    }
-
-    /// Returns the producer ids that collide with the source's. Such an id was issued by this cluster before it began
-    /// to mirror, is in use in this cluster's own topics, and also occurs in a mirrored partition. If that producer
-    /// writes to the partition, its batches could be dropped as duplicates.
-    ///
-    /// # Errors
-    /// The producers of a partition cannot be read.
-    pub fn colliding_producers(&self, client: &mut Client) -> Result<Vec<i64>, Error> {
-        let Some(ProducerIdMin(min)) = ProducerIdMin::of(&client.cluster_state()?) else {
-            return Ok(Vec::new());
-        };
-        let mut own = client.retry(|client| client.metadata(None, false))?.topics;
-        let (mirrored, hidden) = super::mirrored(client, &own)?;
-        let foreign: SortedSet<&String> = mirrored.iter().map(|one| &one.topic.name).chain(&hidden).collect();
-        own.retain(|topic| !topic.is_internal && !foreign.contains(&topic.name));
-        let since = platform::now().0 - IN_USE_MS;
-        let mut ids = |topics: &[Topic], since: i64| -> Result<SortedSet<i64>, Error> {
-            let found =
-                client.producers(topics, |one| one.producer_id < min && one.last_timestamp >= since)?;
-            Ok(found.into_iter().map(|one| one.producer.producer_id.0).collect())
-        };
-        let in_use = ids(&own, since)?;
-        if in_use.is_empty() {
-            return Ok(Vec::new());
-        }
-        let copies: Vec<Topic> = self.topics.iter().map(|one| one.topic.clone()).collect();
-        Ok(ids(&copies, i64::MIN)?.intersection(&in_use).copied().collect())
     }
 }

@@ -39,9 +39,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let (mut client, mirror) = arguments.selection.open()?;
     let name = mirror.name();
     let progress = mirror.progress(&mut client)?;
-    let colliding = mirror.colliding_producers(&mut client).unwrap_or_default();
-    let mut found = health::mirror(&mirror, &progress);
-    found.extend(health::colliding_producers(name, &colliding));
+    let found = health::mirror(&mirror, &progress);
     let partitions = view::partition_rows(&progress);
     let partitions = view::partitions(name, &partitions);
     let topics = view::topics(&progress.topics);
@@ -62,7 +60,6 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
             "groups": groups.objects(),
             "unmoved": unmoved.objects(),
             "problems": problems.collect::<Vec<Value>>(),
-            "collidingProducers": colliding,
             "findings": findings::view(&found).objects(),
         }));
     }

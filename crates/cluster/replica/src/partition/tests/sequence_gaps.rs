@@ -14,7 +14,7 @@ fn send<const N: usize>(
     at: Duration,
     sequences: [i32; N],
 ) -> [Result<i64, ErrorCode>; N] {
-    let sent = Some(Sent { at, predecessor_error: None, may_be_fenced: false });
+    let sent = Some(Sent { at, predecessor_error: None, may_be_fenced: false, may_share_id: false });
     sequences.map(|sequence| {
         let mut batch = records(&["a"]).producer(ProducerId(7), ProducerEpoch(0), sequence).build_validated();
         let options = AppendOptions { sent, ..AppendOptions::of_client(false) };

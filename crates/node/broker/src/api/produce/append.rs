@@ -10,7 +10,7 @@ use chronik_broker_core::produce::Forwarder;
 use chronik_records::batch::Validated;
 use chronik_replica::partition::{AppendOptions, AppendOutcome, Partition, Refusal, Sent};
 use chronik_runtime::wait::{Wait, WaitOrDeadline};
-use chronik_types::{ErrorCode, Millis, Offset, SortedMap, SortedSet};
+use chronik_types::{ErrorCode, Millis, Offset, ProducerId, SortedMap, SortedSet};
 use chronik_wire::TopicKey;
 use chronik_wire::messages::ProduceResponse;
 use chronik_wire::messages::produce_response::{
@@ -159,6 +159,7 @@ impl Appends {
             now: context.cluster().env.now(),
             elapsed: context.cluster().env.elapsed(),
             may_be_fenced: context.cluster().may_be_fenced(),
+            producer_id_min: context.cluster().config.load().transactions.producer_id_min,
         };
         // With acks=0, append everything in one poll: the producer may close its connection at once, which would drop
         // the remaining batches.
@@ -315,6 +316,7 @@ struct Append<'a> {
     now: Millis,
     elapsed: Duration,
     may_be_fenced: bool,
+    producer_id_min: ProducerId,
 }
 
 impl Append<'_> {
@@ -331,7 +333,13 @@ impl Append<'_> {
             Stage::Refused(failure) => return Err(failure),
             Stage::Long(..) => unreachable!("`finish_long` validates or refuses every long batch first"),
         };
-        let sent = Some(Sent { at: self.elapsed, predecessor_error, may_be_fenced: self.may_be_fenced });
+        let may_share_id = (ProducerId(0)..self.producer_id_min).contains(&batch.header().producer_id());
+        let sent = Some(Sent {
+            at: self.elapsed,
+            predecessor_error,
+            may_be_fenced: self.may_be_fenced,
+            may_share_id,
+        });
         let options = AppendOptions { verified, sent, ..AppendOptions::of_client(self.all) };
         let placed = partition.append(&mut batch, options, self.now).map_err(Failure::Refused)?;
         if placed.wants_sync {

@@ -1,0 +1,130 @@
+//! Tells apart two producers that have the same id. Every cluster counts its producer ids from 0, so a log that was
+//! copied from another cluster can know the id of a producer that has never written to it.
+//!
+//! For such an id, equal sequence numbers do not prove a retry, and the stored batch is read and compared. A producer's
+//! first batch takes the id over from the copied batches. No batch is acknowledged unless the log has its records.
+
+use bytes::Bytes;
+use chronik_records::batch::{Batch, TimestampType, Validated, has_records_of};
+use chronik_types::Offset;
+
+use super::Log;
+use crate::error::AppendError;
+use crate::producers::{Duplicate, ProducerError};
+
+type Checked = Result<Option<Duplicate>, AppendError>;
+
+impl Log {
+    /// Revises the result of the producer check for a batch whose id may be shared. The batches below `copied_end` are
+    /// from another cluster.
+    pub(super) fn check_shared_id(&self, batch: &Validated, checked: Checked, copied_end: Offset) -> Checked {
+        let producer_id = batch.header().producer_id();
+        let refusal = match checked {
+            Ok(Some(original)) if !self.is_retry(batch, original, original.first_offset < copied_end) => {
+                ProducerError::SharedId { producer_id, offset: original.first_offset }
+            }
+            Err(AppendError::Producer(refusal)) => refusal,
+            other => return other,
+        };
+        let takes_over = batch.header().base_sequence() == 0
+            && copied_end > Offset::ZERO
+            && self.producers.is_idle_since(producer_id, copied_end);
+        if takes_over { Ok(None) } else { Err(refusal.into()) }
+    }
+
+    fn is_retry(&self, batch: &Validated, original: Duplicate, is_copied: bool) -> bool {
+        let header = batch.header();
+        let has_own_time =
+            header.timestamp_type() == TimestampType::CreateTime && header.max_timestamp().0 >= 0;
+        // No transaction spans two clusters. Timestamps count only against a copied batch, because some clients stamp
+        // their records again for each attempt.
+        if is_copied
+            && (header.is_transactional() || has_own_time && header.max_timestamp() != original.timestamp)
+        {
+            return false;
+        }
+        let bytes = match self.read(original.first_offset, 0, original.last_offset.next(), true) {
+            // A damaged batch counts as missing here. The next fetch of it reports the damage.
+            Ok(slice) => slice.load().unwrap_or_default(),
+            Err(_) => Bytes::new(),
+        };
+        let stored =
+            Batch::parse(&bytes).ok().filter(|one| one.header().base_offset() == original.first_offset);
+        // Without any evidence for a copied batch, risk a duplicate rather than a loss.
+        stored.and_then(|stored| has_records_of(stored, batch)).unwrap_or(!is_copied || has_own_time)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use chronik_records::batch::{BatchBuilder, Codec, Compression, NewRecord, Origin};
+    use chronik_types::{ErrorCode, LeaderEpoch, Millis, ProducerEpoch, ProducerId};
+
+    use super::*;
+    use crate::disk::memory::MemoryDisk;
+    use crate::files::Files;
+    use crate::log::tests::opening;
+    use crate::{LogOptions, SequenceContext};
+
+    const REFUSED: Result<i64, ErrorCode> = Err(ErrorCode::OutOfOrderSequenceNumber);
+
+    /// Returns a batch of producer 0. All batches have the same timestamp.
+    fn batch(epoch: i16, sequence: i32, value: &str, codec: Codec) -> Validated {
+        let builder = BatchBuilder::new(Compression::of(codec));
+        let mut builder = builder.producer(ProducerId(0), ProducerEpoch(epoch), sequence);
+        builder.push(NewRecord {
+            timestamp: Millis(5),
+            key: None,
+            value: Some(value.as_bytes()),
+            headers: &[],
+        });
+        builder.build_validated()
+    }
+
+    fn copy(files: &Files, epoch: i16, count: i32) -> Log {
+        let mut log = Log::open(files, opening(LogOptions::default(), 0, 0, false)).unwrap().0;
+        for sequence in 0..count {
+            let mut batch = batch(epoch, sequence, "old", Codec::Gzip);
+            log.append(&mut batch, LeaderEpoch(0), Origin::Client, Millis(5)).unwrap();
+        }
+        log
+    }
+
+    fn send(log: &mut Log, copied: i32, sequence: i32, value: &str) -> Result<i64, ErrorCode> {
+        let context =
+            SequenceContext { shared_id: Some(Offset(copied.into())), ..SequenceContext::default() };
+        let mut batch = batch(0, sequence, value, Codec::None);
+        let appended = log.append_under(context, &mut batch, LeaderEpoch(1), Origin::Client, Millis(5));
+        appended.map(|appended| appended.first_offset.0).map_err(|error| error.code())
+    }
+
+    #[test]
+    fn a_producer_takes_its_id_over_from_copied_batches() {
+        for (epoch, copied) in [(0, 1), (0, 3), (0, 50), (7, 3)] {
+            let files = Files::new(Arc::new(MemoryDisk::new(1)), 8);
+            let mut log = copy(&files, epoch, copied);
+            for sequence in [0, 0, 1, 2, 1, 3] {
+                assert_eq!(send(&mut log, copied, sequence, "new"), Ok((copied + sequence).into()));
+            }
+            log.close().unwrap();
+            let end = i64::from(copied) + 4;
+            let mut log = Log::open(&files, opening(LogOptions::default(), 0, end, true)).unwrap().0;
+            assert_eq!(
+                [0, 4].map(|sequence| send(&mut log, copied, sequence, "new")),
+                [Ok(end - 4), Ok(end)]
+            );
+        }
+    }
+
+    #[test]
+    fn only_the_same_records_are_a_retry() {
+        let files = Files::new(Arc::new(MemoryDisk::new(1)), 8);
+        let mut log = copy(&files, 0, 3);
+        assert_eq!([0, 1, 3].map(|sequence| send(&mut log, 3, sequence, "old")), [Ok(0), Ok(1), Ok(3)]);
+        // The source's producer has moved here, and keeps its id.
+        assert_eq!([0, 1, 3].map(|sequence| send(&mut log, 3, sequence, "new")), [REFUSED; 3]);
+        assert_eq!(send(&mut log, 3, 4, "old"), Ok(4));
+    }
+}
