@@ -20,6 +20,7 @@ use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
 use chronik_replica::partition::{AppendOptions, Fence, Partition};
 use chronik_runtime::wait::{Changes, until};
 use chronik_table::maintenance::Policy;
+use chronik_table::metadata::Metadata;
 use chronik_table::stop::Stop;
 use chronik_types::lock::Mutex;
 use chronik_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, SortedMap, SortedSet, TopicId};
@@ -85,6 +86,10 @@ pub(crate) struct Outside {
     pub(crate) namespace: String,
     /// The table's name in that catalog, or `None` until it is created there.
     pub(crate) name: Option<String>,
+    /// Whether the catalog has ever answered a commit without the commit's parent snapshot. Such a catalog keeps the
+    /// table's history, tags and branches where no answer shows them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) hides_history: bool,
 }
 
 /// This broker's leadership of a partition of `__tables`. Its epoch fences the appends of earlier committers.
@@ -122,6 +127,11 @@ struct Followed {
 }
 
 impl Entry {
+    /// Whether files that `metadata` does not refer to may still be needed, so that only the catalog can delete them.
+    pub(crate) fn keeps_files(&self, metadata: &Metadata) -> bool {
+        self.outside.as_ref().is_some_and(|outside| outside.hides_history || metadata.forbids_deleting())
+    }
+
     pub(crate) fn topic_id(&self) -> TopicId {
         TopicId(Uuid::try_parse(&self.topic_id).unwrap_or_default())
     }

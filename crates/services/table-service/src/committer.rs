@@ -161,7 +161,13 @@ impl<'a> Committer<'a> {
         mut entry: Entry,
         is_adopted: bool,
     ) -> Result<Committer<'a>, Failure> {
+        if entry.next_offsets.is_empty() {
+            tables.check_store().await?;
+        }
         let table = tables.open(&mut entry).await?;
+        if entry.outside.is_some() && table.is_rolled_back() {
+            return Err(CatalogError::RolledBack.into());
+        }
         let catalog = if entry.outside.is_some() { Catalog::Outside } else { Catalog::BuiltIn };
         let mut committer = Committer {
             tables,
@@ -398,8 +404,11 @@ impl<'a> Committer<'a> {
         let loaded =
             Client::new(self.tables, outside)?.load(outside.name.as_deref().unwrap_or_default()).await?;
         let own = &self.table.metadata;
-        let is_same = loaded
-            .is_some_and(|loaded| loaded.snapshots.len() == own.snapshots.len() && loaded.refs == own.refs);
+        let is_same = loaded.is_some_and(|loaded| {
+            loaded.snapshots.len() == own.snapshots.len()
+                && loaded.refs == own.refs
+                && loaded.forbids_deleting() == own.forbids_deleting()
+        });
         if is_same { Ok(()) } else { Err(CatalogError::ConcurrentChange.into()) }
     }
 
@@ -536,6 +545,7 @@ impl<'a> Committer<'a> {
         let snapshot = updates
             .iter()
             .find_map(|update| if let Update::Snapshot(new) = update { Some(new) } else { None });
+        let snapshot_has_parent = snapshot.is_some_and(|new| new.parent_snapshot_id.is_some());
         let current = snapshot.or(before.metadata.current()).map(|snapshot| snapshot.snapshot_id);
         let metadata = if let Some(outside) = &self.entry.outside {
             let name = outside.name.as_deref().unwrap_or_default();
@@ -555,6 +565,11 @@ impl<'a> Committer<'a> {
         };
         if metadata.current().map(|snapshot| snapshot.snapshot_id) != current {
             return Err(CatalogError::ConcurrentChange.into());
+        }
+        if let Some(outside) = &mut self.entry.outside
+            && snapshot_has_parent
+        {
+            outside.hides_history |= metadata.ancestry().nth(1).is_none();
         }
         let mut table = tables.files.table_at(&self.entry.location, metadata, self.table.mode)?;
         if table.version() < self.table.version() {
@@ -578,7 +593,11 @@ impl<'a> Committer<'a> {
         self.entry.warnings = self.progress.warnings.values().cloned().collect();
         self.entry.erasure = Removals::of(&metadata.properties)?.erasure.map(|last| Erasure {
             erased_ms: last.erased_ms,
-            deadline_ms: self.entry.policy.deadline_ms(last.erased_ms),
+            deadline_ms: self
+                .entry
+                .policy
+                .deadline_ms(last.erased_ms)
+                .filter(|_| !self.entry.keeps_files(metadata)),
             gone_ms: self
                 .entry
                 .erasure

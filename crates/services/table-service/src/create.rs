@@ -8,7 +8,7 @@ use std::sync::Arc;
 use chronik_calls::table::folder;
 use chronik_config::stored::TableOrigin;
 use chronik_config::{TableConfig, TableMode};
-use chronik_runtime::store::Object;
+use chronik_runtime::store::{Object, StoreError};
 use chronik_table::Error;
 use chronik_table::columns::OWN_PREFIX;
 use chronik_table::convert::micros;
@@ -58,7 +58,7 @@ impl Tables {
         let outside = options.table_catalog.as_ref().map(|catalog| Outside {
             url: catalog.url.to_string(),
             namespace: catalog.namespace.to_string(),
-            name: None,
+            ..Outside::default()
         });
         let mut others = self.catalog.entries();
         others.retain(|other| table_name(&other.topic) == table_name(&handle.topic));
@@ -180,6 +180,17 @@ impl Tables {
         self.files.load(&entry.location, metadata, mode).await
     }
 
+    /// Checks that this broker's object store is the cluster's, if tiered storage has given that store an id.
+    pub(crate) async fn check_store(&self) -> Result<(), Failure> {
+        let Some(remote) = &self.coordinators.replicas.remote else { return Ok(()) };
+        let Some(id) = remote.named_store() else { return Ok(()) };
+        match remote.bucket.has_identity(id).await {
+            Ok(true) => Ok(()),
+            Ok(false) => Err(Failure::WrongStore),
+            Err(error) => Err(StoreError::Unavailable(error.to_string()).into()),
+        }
+    }
+
     /// Loads a table from an outside catalog, or creates it there. If its name is taken, it gets a suffix.
     async fn open_outside(
         &self,
@@ -246,19 +257,35 @@ impl Tables {
         // Only a folder with the table's id in its name is certainly its own. If the catalog chose the folder and has
         // lost the table, it may have given the folder to another table.
         let mut owns_folder = entry.location.trim_end_matches('/').ends_with(&entry.id);
+        let mut keeps_files = entry.outside.as_ref().is_some_and(|outside| outside.hides_history);
         if let Some(outside) = &entry.outside {
             let client = Client::new(self, outside)?;
             for name in [table_name(&entry.topic), entry.suffixed_name()] {
-                if client.load(&name).await?.is_some_and(|metadata| is_own(&metadata, entry)) {
+                let Some(metadata) = client.load(&name).await?.filter(|one| is_own(one, entry)) else {
+                    continue;
+                };
+                if entry.keeps_files(&metadata) {
+                    // Once the table is removed from the catalog, only the entry tells a retry to keep the files.
+                    let outside = Some(Outside { hides_history: true, ..outside.clone() });
+                    let kept = Entry { is_dropping: true, outside, ..entry.clone() };
+                    self.store_entry(handle.leadership, handle.topic_id, Some(&kept)).await?;
+                    keeps_files = true;
+                } else {
                     // Delete our files first: once the table is removed from the catalog, a retry can no longer tell
                     // that the folder is the table's.
                     self.delete_files(entry, |key| names::version(key).is_some()).await?;
-                    client.remove(&name).await?;
-                    owns_folder = true;
                 }
+                client.remove(&name).await?;
+                owns_folder = true;
             }
         }
-        if owns_folder {
+        if keeps_files {
+            tracing::warn!(
+                topic = entry.topic,
+                location = entry.location,
+                "the files of a dropped table are not deleted, because its catalog's tags or branches may need them"
+            );
+        } else if owns_folder {
             self.delete_files(entry, |_| true).await?;
         } else {
             tracing::warn!(

@@ -17,6 +17,8 @@ pub enum Failure {
          `chronik table drop` lets a new one begin"
     )]
     Gone,
+    #[error("this broker's object store is not the one that the cluster uses; see `chronik doctor`")]
+    WrongStore,
     #[error("{url} is not in the brokers' object store, {store}")]
     OtherStore { url: String, store: String },
     #[error("{url} is not in the table's folder, {folder}: undo that change in the catalog")]
@@ -100,6 +102,11 @@ pub enum CatalogError {
     TableLost,
     #[error("another engine has changed the table meanwhile")]
     ConcurrentChange,
+    #[error(
+        "another engine has rolled the table back, so it lacks rows; make the brokers' last snapshot the current one \
+         again, or run `chronik table recreate`"
+    )]
+    RolledBack,
 }
 
 impl From<ErrorCode> for Failure {

@@ -106,6 +106,9 @@ impl Tables {
     /// Deletes the files of expired snapshots, and those of commits that have failed. Returns whether the sweep was
     /// permitted and has left no file with erased rows.
     pub(crate) async fn sweep(&self, table: &Arc<Table>, entry: &crate::Entry) -> Result<bool, Failure> {
+        if entry.keeps_files(&table.metadata) {
+            return Ok(false);
+        }
         let Some(permit) = self.permit(crate::deletion(Reason::Obsolete, entry, Extent::Rows(0))) else {
             return Ok(false);
         };

@@ -76,7 +76,11 @@ impl Tables {
         let finish = move |comparison: &mut Comparison, _: Schemas<'_>| comparison.finish(&removed);
         let Findings { rows, records, differences, examples, incomplete, unchecked } =
             verifier.compute(finish).await;
-        let unreferenced = self.unreferenced(table, entry).await?;
+        let unreferenced = if entry.keeps_files(&table.metadata) {
+            Vec::new()
+        } else {
+            self.unreferenced(table, entry).await?
+        };
         let now = self.env().now();
         let orphans = unreferenced
             .iter()

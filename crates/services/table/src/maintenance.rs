@@ -180,6 +180,9 @@ pub fn outdated(table: &Table, deletes: &Deletes, retention_ms: u64, now: Millis
 /// Returns the snapshots whose successor is older than `retention_ms`, except the current one and those of tags and
 /// branches. Returns none until one is overdue by a quarter of `retention_ms`, so that they expire in batches.
 pub fn expired(metadata: &Metadata, retention_ms: u64, now: Millis) -> Vec<i64> {
+    if metadata.forbids_deleting() {
+        return Vec::new();
+    }
     let mut snapshots: Vec<_> = metadata.snapshots.iter().collect();
     snapshots.sort_by_key(|snapshot| snapshot.sequence_number);
     let is_named = |id: i64| {

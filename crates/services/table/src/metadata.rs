@@ -183,6 +183,20 @@ impl Metadata {
         self.snapshots.iter().rfind(|snapshot| Some(snapshot.snapshot_id) == self.current_snapshot_id)
     }
 
+    /// Whether the table has Iceberg's property `gc.enabled=false`, which says that others may refer to its files.
+    pub fn forbids_deleting(&self) -> bool {
+        self.properties.get("gc.enabled").is_some_and(|value| !value.eq_ignore_ascii_case("true"))
+    }
+
+    /// Returns the current snapshot and its ancestors, newest first, as far as they are listed.
+    pub fn ancestry(&self) -> impl Iterator<Item = &Snapshot> {
+        let parent = |child: &&Snapshot| {
+            self.snapshots.iter().rfind(|snapshot| Some(snapshot.snapshot_id) == child.parent_snapshot_id)
+        };
+        // The bound guards against a cycle in a catalog's answer.
+        std::iter::successors(self.current(), parent).take(self.snapshots.len())
+    }
+
     /// Returns the locations of the earlier files of metadata that are kept.
     pub fn former_files(&self) -> impl Iterator<Item = &str> {
         let logged = self.metadata_log.iter().filter_map(|entry| entry["metadata-file"].as_str());

@@ -14,7 +14,7 @@ use crate::ages::Ages;
 use crate::columns::{self, ColumnId, Columns};
 use crate::manifest::{self, Content, DataFile, Entry, Listed, Manifest, PartitionValue, Spec, Status};
 use crate::metadata::{self, Metadata, Properties, Snapshot, Update};
-use crate::names::Namer;
+use crate::names::{self, Namer};
 use crate::upsert::{Hasher, ROW_KEY};
 
 /// The property with the version of the last commit. See [`crate::names`].
@@ -180,6 +180,19 @@ impl Table {
     /// Returns the version of the last commit.
     pub fn version(&self) -> u64 {
         self.metadata.properties.get(VERSION).and_then(|text| text.parse().ok()).unwrap_or(0)
+    }
+
+    /// Whether another engine has gone back to a snapshot before the last commit. The table's next offsets are then
+    /// ahead of its rows. Only for a table in an outside catalog, where each version has a snapshot.
+    pub fn is_rolled_back(&self) -> bool {
+        let mut is_complete = true;
+        for snapshot in self.metadata.ancestry() {
+            if let Some(version) = names::version(&snapshot.manifest_list) {
+                return version < self.version();
+            }
+            is_complete = snapshot.parent_snapshot_id.is_none();
+        }
+        is_complete && self.version() > 0
     }
 
     pub fn hasher(&self) -> Hasher {

@@ -15,7 +15,7 @@ use crate::columns::{self, Column, Columns, Type};
 use crate::convert::{Converted, Converter, Lookup, Named};
 use crate::evolve::Names;
 use crate::manifest::{self, Content, DataFile};
-use crate::metadata::{Metadata, Properties};
+use crate::metadata::{Metadata, Properties, Snapshot};
 use crate::parquet::{FileWriter, Footer, Tail, Written};
 use crate::rows::Rows;
 use crate::table::{Change, Table};
@@ -365,4 +365,33 @@ fn only_the_files_of_decided_commits_are_garbage() {
     assert!(is_garbage("t/data/00000-0-a.parquet", 4) && !is_garbage("t/data/00000-0-a.parquet", 2));
     assert!(!is_garbage("t/metadata/partition-stats-1.parquet", 9));
     assert!(!is_garbage("t/metadata/00001-8a7c1d2e-0000-4000-8000-000000000000.metadata.json", 9));
+}
+
+#[test]
+fn a_rollback_is_told_from_the_commits_of_other_engines() {
+    let metadata =
+        Metadata::new(String::new(), "s3://b/t".into(), TableMode::Append, Properties::new(), Millis(0));
+    let mut table = Table::new(metadata, TableMode::Append).unwrap();
+    assert!(!table.is_rolled_back());
+    for number in 1..=2 {
+        let updates = table.prepare(Change::default(), Millis(0), number << 70).updates;
+        table = Table::new(table.metadata.apply(&updates, None, Millis(0)), table.mode).unwrap();
+    }
+    let [first, last] = [0, 1].map(|at| table.metadata.snapshots[at].snapshot_id);
+    // Each case is the current snapshot, and the parent of snapshot 7, which another engine has written.
+    let cases = [
+        (last, None, false),
+        (first, None, true),
+        (-1, None, true),
+        (7, Some(last), false),
+        (7, Some(first), true),
+        (7, None, true),
+        (7, Some(8), false),
+    ];
+    for case @ (current, parent_snapshot_id, expected) in cases {
+        let mut metadata =
+            Metadata { current_snapshot_id: Some(current), ..Metadata::clone(&table.metadata) };
+        metadata.snapshots.push(Snapshot { snapshot_id: 7, parent_snapshot_id, ..Snapshot::default() });
+        assert_eq!(Table::new(metadata, table.mode).unwrap().is_rolled_back(), expected, "{case:?}");
+    }
 }

@@ -247,6 +247,10 @@ impl Table {
         Some(match (erasure.gone_ms, erasure.deadline_ms) {
             (Some(ms), _) => format!("gone from all files since {}", time::format(Millis(ms))),
             (None, Some(ms)) => format!("in earlier snapshots, which expire by {}", time::format(Millis(ms))),
+            (None, None) if self.status.catalog.is_some() => {
+                "in earlier snapshots, whose files stay until the catalog or another engine deletes them"
+                    .to_owned()
+            }
             (None, None) => {
                 "in earlier snapshots, which stay while chronik.table.maintenance is false".to_owned()
             }

@@ -31,5 +31,10 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     }
     table.delete(&mut client)?;
     printer.document(&json!({ "name": name, "topic": table.status.topic, "dropped": true }))?;
+    if table.status.catalog.is_some() {
+        printer.line(
+            "if its catalog keeps the history itself, as Nessie does, the files are left to that catalog",
+        )?;
+    }
     printer.line(format!("dropped table {name}; it is listed until its files are deleted"))
 }
