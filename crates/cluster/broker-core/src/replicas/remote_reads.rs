@@ -146,6 +146,13 @@ impl Source for RemoteLog {
         }
     }
 
+    fn copies(&self, offset: Offset) -> Vec<Span> {
+        let (topic, index) = self.key();
+        let lineage = self.partition.with_log(|log, _| Lineage::of(log));
+        let copies = |lineage| self.remote.with(topic, index, |segments| segments.copies(&lineage, offset));
+        lineage.and_then(copies).unwrap_or_default()
+    }
+
     fn local_aborted(
         &self,
         from: Offset,

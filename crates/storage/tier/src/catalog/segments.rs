@@ -8,6 +8,7 @@
 //! Unlike Kafka, Chronik does not remember the highest uploaded offset after its segment is deleted. Coverage is always
 //! computed from the segments that are currently finished.
 
+use std::cmp::Reverse;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -156,6 +157,19 @@ impl Segments {
             "a span lies within its segment and its log"
         );
         Some(Span { segment: Arc::clone(segment), start: offset, end })
+    }
+
+    /// Returns the spans of the shadowed segments that have a log's records from `offset` on, the latest upload first.
+    pub fn copies(&self, lineage: &Lineage, offset: Offset) -> Vec<Span> {
+        let (epoch, epoch_end) = lineage.run_at(offset);
+        let agrees = |of: LeaderEpoch| of == epoch || of == LeaderEpoch::NONE || epoch == LeaderEpoch::NONE;
+        let span = |segment: &Arc<RemoteSegment>| {
+            let (_, run) = runs_of(segment).find(|(of, run)| agrees(*of) && run.contains(&offset))?;
+            Some(Span { segment: Arc::clone(segment), start: offset, end: run.end.min(epoch_end) })
+        };
+        let mut spans: Vec<_> = self.shadowed().filter_map(span).collect();
+        spans.sort_by_key(|span| Reverse(self.finish(span.segment.id)));
+        spans
     }
 
     /// Returns the spans of a log from `from` on, in order. Offsets that no segment holds are skipped.

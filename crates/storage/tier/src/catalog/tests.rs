@@ -77,6 +77,19 @@ fn an_upload_is_either_finished_or_abandoned() {
 }
 
 #[test]
+fn the_copies_of_an_offset_are_the_shadowed_segments_of_its_epoch() {
+    let mut catalog = Catalog::default();
+    finish(&mut catalog, &segment(1, 0..10, &[(0, 0)]));
+    finish(&mut catalog, &segment(2, 0..12, &[(0, 0), (1, 6)]));
+    finish(&mut catalog, &segment(3, 0..20, &[(0, 0)]));
+    let copies = |offset| {
+        let spans = of(&catalog).copies(&lineage(0..20, &[(0, 0)]), Offset(offset));
+        spans.iter().map(|span| (span.segment.id.0.as_u128(), span.end.0)).collect::<Vec<_>>()
+    };
+    assert_eq!([3, 7, 11].map(copies), [vec![(2, 6), (1, 10)], vec![(1, 10)], vec![]]);
+}
+
+#[test]
 fn a_segment_of_another_lineage_is_read_as_far_as_it_agrees_and_covers_nothing() {
     let mut catalog = Catalog::default();
     finish(&mut catalog, &segment(1, 0..32, &[(0, 0), (2, 22)]));

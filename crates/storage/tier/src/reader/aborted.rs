@@ -56,7 +56,7 @@ impl Task {
             if without.contains(&at) {
                 at = without.end;
             }
-            let span = match self.source.find(at) {
+            let span = match self.readers.find(&*self.source, at) {
                 Place::Remote(span) => span,
                 Place::Local => match self.source.local_aborted(at, to).await.map_err(Failure::silent)? {
                     Some(local) => return Ok([found, local].concat()),

@@ -79,9 +79,9 @@ impl Task {
         self.until(|memory| memory.readers.get(&self.id).filter(|it| !it.waiters.is_empty()).map(drop)).await;
     }
 
-    /// Whether the catalog still maps `offset` to this segment.
+    /// Whether `offset` is still read from this segment.
     pub(super) fn is_current(&self, segment: SegmentId, offset: Offset) -> bool {
-        matches!(self.source.find(offset), Place::Remote(span) if span.segment.id == segment)
+        self.readers.is_current(&*self.source, segment, offset)
     }
 
     async fn download(&self) {
@@ -150,6 +150,7 @@ impl Task {
                     let key = open.as_ref().map_or("", OpenSegment::key);
                     let position = splitter.position;
                     let reason = format!("the object {key} is damaged at position {position}: {reason}");
+                    self.readers.avoid(span.segment.id);
                     return Err((span, Failure::of_store(&reason)));
                 }
                 Ok(()) if !goes_on || (splitter.is_done() && range.end < span.segment.size_bytes.into()) => {
@@ -203,7 +204,7 @@ impl Task {
     /// reader, so that the client looks the offset up itself.
     async fn span_at(&self, offset: Offset) -> Span {
         poll_fn(|_| {
-            if let Place::Remote(span) = self.source.find(offset) {
+            if let Place::Remote(span) = self.readers.find(&*self.source, offset) {
                 return Poll::Ready(Span { start: offset, ..span });
             }
             self.readers.with(|memory| {
@@ -239,7 +240,8 @@ impl Task {
             Some(open) => open,
             None => self.readers.open(&span.segment).await.map_err(|failure| (span.clone(), failure))?,
         };
-        let bytes = open.read(job.range.clone()).await.map_err(|error| (span, Failure::of_store(&error)))?;
+        let bytes = open.read(job.range.clone()).await;
+        let bytes = bytes.map_err(|error| (span.clone(), self.readers.failure(span.segment.id, &error)))?;
         Ok((Job { open: Some(open), ..job }, bytes))
     }
 

@@ -73,7 +73,7 @@ impl IndexCache {
 impl Readers {
     pub(super) async fn open(&self, segment: &RemoteSegment) -> Result<OpenSegment, Failure> {
         let _lane = self.manifest_lanes.of(segment.id).lock().await;
-        self.bucket.open(segment).await.map_err(|error| Failure::of_store(&error))
+        self.bucket.open(segment).await.map_err(|error| self.failure(segment.id, &error))
     }
 
     /// Passes an index of the segment to `search`, on a worker. A missing transaction index is passed as empty.
@@ -87,7 +87,12 @@ impl Readers {
         let _lane = self.index_lanes.of(segment.id).lock().await;
         let bytes = match self.with(|memory| memory.indexes.remove(key)) {
             Some(bytes) => bytes,
-            None => self.open(segment).await?.index(kind).await.map_err(|error| Failure::of_store(&error))?,
+            None => self
+                .open(segment)
+                .await?
+                .index(kind)
+                .await
+                .map_err(|error| self.failure(segment.id, &error))?,
         };
         self.with(|memory| {
             memory.indexes.insert(key, bytes.clone(), memory.now, memory.limits.index_bytes());
@@ -98,6 +103,7 @@ impl Readers {
     /// Forgets an index that cannot be decoded, so that it is loaded again.
     pub(super) fn damaged_index(self: &Arc<Self>, segment: &RemoteSegment, kind: IndexKind) -> Failure {
         self.with(|memory| memory.indexes.remove((segment.id, kind as u8)));
+        self.avoid(segment.id);
         let start = segment.start.0;
         let id = segment.id;
         Failure::of_store(&format!("an index ({kind:?}) of the segment {start:020}-{id} is damaged"))

@@ -5,6 +5,7 @@
 //! ahead of them. All readers of a node share one bound on memory. While nobody reads there is no task and no memory.
 
 mod aborted;
+mod copies;
 mod download;
 mod indexes;
 mod memory;
@@ -25,12 +26,12 @@ use chronik_runtime::env::Env;
 use chronik_runtime::line_limit::LineLimit;
 use chronik_runtime::metrics::{Counter, Gauge};
 use chronik_runtime::tasks::Tasks;
+use chronik_types::{ErrorCode, Name, Offset, PartitionIndex, SortedMap, TopicId};
 use chronik_types::lock::Mutex;
-use chronik_types::{ErrorCode, Name, Offset, PartitionIndex, TopicId};
 use futures_util::future::BoxFuture;
 
-use crate::Span;
 use crate::bucket::Bucket;
+use crate::{SegmentId, Span};
 use indexes::Lanes;
 use memory::Memory;
 pub use take::{Batches, Request, Taken};
@@ -50,6 +51,9 @@ pub trait Source: fmt::Display + Send + Sync {
 
     /// Returns where an offset is stored at the moment.
     fn find(&self, offset: Offset) -> Place;
+
+    /// Returns the spans of the segments that also have `offset`, although a later upload has replaced them.
+    fn copies(&self, offset: Offset) -> Vec<Span>;
 
     /// Returns the aborted transactions that begin below `to` and whose markers are at or after `from`, or `None` if
     /// `from` is no longer local.
@@ -165,6 +169,8 @@ pub struct Readers {
     memory: Mutex<Memory>,
     /// Whether any reader waits for memory. Fetches of local records check this instead of taking the lock.
     has_queue: AtomicBool,
+    /// The segments whose objects were missing or damaged, each with the time until which other copies are preferred.
+    unreadable: Mutex<SortedMap<SegmentId, Duration>>,
     manifest_lanes: Lanes,
     index_lanes: Lanes,
     lines: LineLimit,
@@ -186,6 +192,7 @@ impl Readers {
             metrics,
             memory: Mutex::default(),
             has_queue: AtomicBool::new(false),
+            unreadable: Mutex::default(),
             manifest_lanes: Lanes::new(MANIFEST_LANES),
             index_lanes: Lanes::new(INDEX_LANES),
             lines: LineLimit::default(),

@@ -103,7 +103,7 @@ impl Readers {
         let key = source.key();
         while request.offset < request.upper {
             let offset = request.offset;
-            let segment = match source.find(offset) {
+            let segment = match self.find(&**source, offset) {
                 Place::Remote(span) => span.segment.id,
                 Place::Local => return Taken::Local(offset),
                 place => return Taken::Failed(self.report(&**source, &Failure::at(&place, offset))),

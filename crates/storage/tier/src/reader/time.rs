@@ -41,7 +41,12 @@ impl Search<'_> {
             }
             let floor = move |index: &[u8]| chronik_log::offset_before(index, base, timestamp);
             let floor = readers.search_index(segment, IndexKind::Timestamp, floor).await;
-            let from = floor.map_err(|failure| readers.report(&**self.source, &failure))?.max(span.start);
+            let from = match floor {
+                Ok(floor) => floor.max(span.start),
+                // Another segment has these offsets, so do without the index.
+                Err(_) if !readers.is_current(&**self.source, segment.id, span.start) => span.start,
+                Err(failure) => return Err(readers.report(&**self.source, &failure)),
+            };
             if let Some(found) = self.scan(from, span.end, Some(timestamp)).await? {
                 return Ok(Some(found));
             }

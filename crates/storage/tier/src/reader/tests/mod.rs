@@ -256,6 +256,25 @@ fn no_damaged_byte_is_served_or_hides_a_record() {
 }
 
 #[test]
+fn other_copies_are_read_while_a_segment_is_missing_or_damaged() {
+    for is_missing in [true, false] {
+        let world = World::new();
+        let log = log(&world, 2, 3, 50_000);
+        let key = world.add(&log, 0..6, &batches(0..6, 50_000));
+        if is_missing {
+            world.store.lose(&key).unwrap();
+        } else {
+            world.store.damage(&key, 60_000);
+        }
+        for from in [0, 4, 0] {
+            assert_eq!(world.read_all(&log, from), Ok((from..6).collect()));
+            world.wait(40);
+        }
+        assert_eq!(world.metrics.failures.get(), 0);
+    }
+}
+
+#[test]
 fn failures_are_reported_and_heal() {
     let world = World::new();
     let log = Arc::new(Log::default());

@@ -126,6 +126,14 @@ impl Source for Log {
         let rest = if spans.iter().any(|span| span.end > offset) { Place::Missing } else { Place::Local };
         spans.into_iter().rfind(|span| (span.start..span.end).contains(&offset)).map_or(rest, Place::Remote)
     }
+    fn copies(&self, offset: Offset) -> Vec<Span> {
+        self.spans()
+            .into_iter()
+            .rev()
+            .filter(|span| (span.start..span.end).contains(&offset))
+            .skip(1)
+            .collect()
+    }
     fn local_aborted(
         &self,
         _: Offset,
