@@ -11,8 +11,8 @@ use chronik_types::SortedMap;
 
 use super::{Registry, framed};
 
-/// Lookups stop after this many unknown identifiers, because plain binary data can yield a new one in every record.
-const MISSES_MAX: usize = 100;
+/// The most unknown identifiers that are remembered. Plain binary data can yield a new one in every record.
+const MISSES_MAX: usize = 10_000;
 
 pub struct Decoded {
     pub identifier: Identifier,
@@ -42,13 +42,29 @@ impl Decoder {
         part: Part,
         identifier: Identifier,
     ) -> Result<Option<&Schema>> {
+        self.cached(topic, identifier, || {
+            let stored = registry.of_record(topic, part, identifier)?;
+            stored.map(|stored| registry.parse(&stored.subject, &stored.content)).transpose()
+        })
+    }
+
+    fn cached(
+        &mut self,
+        topic: &str,
+        identifier: Identifier,
+        look_up: impl FnOnce() -> Result<Option<Schema>>,
+    ) -> Result<Option<&Schema>> {
+        if self.misses > MISSES_MAX {
+            self.schemas.values_mut().for_each(|known| known.retain(|_, schema| schema.is_some()));
+            self.misses = 0;
+        }
         let known = self.schemas.entry(topic.to_owned()).or_default();
-        if !known.contains_key(&identifier) && self.misses < MISSES_MAX {
+        if !known.contains_key(&identifier) {
             known.insert(identifier, None);
             self.misses += 1;
-            if let Some(stored) = registry.of_record(topic, part, identifier)? {
+            if let Some(schema) = look_up()? {
                 self.misses -= 1;
-                known.insert(identifier, Some(registry.parse(&stored.subject, &stored.content)?));
+                known.insert(identifier, Some(schema));
             }
         }
         Ok(known.get(&identifier).and_then(Option::as_ref))
@@ -74,5 +90,26 @@ impl Decoder {
             doubt: reading.doubt(),
             data: reading.data,
         }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_registry::model::SchemaId;
+    use chronik_schema::{Checks, Format};
+
+    use super::*;
+
+    #[test]
+    fn a_schema_is_found_after_any_number_of_unknown_ids() {
+        let mut decoder = Decoder::default();
+        let id = |id| Identifier::Id(SchemaId(id));
+        for unknown in 1..25_000 {
+            assert!(decoder.cached("t", id(unknown), || Ok(None)).unwrap().is_none());
+        }
+        assert!(decoder.schemas["t"].len() <= MISSES_MAX + 1);
+        let schema = Schema::parse(Format::Avro, "\"long\"", &[], Checks::Stored).unwrap();
+        assert!(decoder.cached("t", id(0), || Ok(Some(schema))).unwrap().is_some());
+        assert!(decoder.cached("t", id(0), || Ok(None)).unwrap().is_some());
     }
 }
