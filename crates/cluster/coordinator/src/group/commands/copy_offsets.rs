@@ -6,7 +6,7 @@
 
 use chronik_config::MirrorState;
 use chronik_types::permit::Reason;
-use chronik_types::{LeaderEpoch, Name, Offset, SortedMap, SortedSet, TopicId, TopicPartition};
+use chronik_types::{LeaderEpoch, Millis, Name, Offset, SortedMap, SortedSet, TopicId, TopicPartition};
 
 use crate::group::GroupShard;
 use crate::group::api::{CopiedOffset, CopyOffsets};
@@ -166,9 +166,12 @@ impl<T> GroupShard<T> {
                 if !of.state.is_read_only() && !before.is_copied && before.commit_timestamp >= of.since.0 {
                     continue;
                 }
-                let is_copied =
-                    before.is_copied || of.failback.is_some_and(|at| before.commit_timestamp < at.0);
-                let mut value = OffsetValue { is_copied, ..before.clone() };
+                let mut value = before.clone();
+                if let Some(at) =
+                    of.failback.filter(|at| precedes_failback(before.commit_timestamp, *at, of.state))
+                {
+                    (value.is_copied, value.commit_timestamp) = (true, before.commit_timestamp.min(at.0 - 1));
+                }
                 if value.offset > end {
                     (value.offset, value.leader_epoch) = (end, LeaderEpoch::NONE);
                 }
@@ -223,4 +226,24 @@ impl<T> GroupShard<T> {
 
 fn change(group: &Name, at: TopicPartition, value: OffsetValue) -> Change {
     Change::Offset(OffsetKey { group: group.clone(), topic: at.topic, partition: at.partition }, Some(value))
+}
+
+/// Whether an offset was committed before a failback. The commit has the coordinator's time and the failback the
+/// controller's, so a recovery allows for the difference between their clocks.
+fn precedes_failback(commit_ms: i64, failback: Millis, state: MirrorState) -> bool {
+    const CLOCK_SKEW_MAX_MS: i64 = 3_600_000;
+    let margin_ms = if state == MirrorState::Recovering { CLOCK_SKEW_MAX_MS } else { 0 };
+    commit_ms < failback.0.saturating_add(margin_ms)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_commit_by_a_clock_that_is_ahead_precedes_the_failback() {
+        let precedes = |state| [-1, 60_000, 86_400_000].map(|ms| precedes_failback(ms, Millis(0), state));
+        assert_eq!(precedes(MirrorState::Recovering), [true, true, false]);
+        assert_eq!(precedes(MirrorState::Stopped), [true, false, false]);
+    }
 }
