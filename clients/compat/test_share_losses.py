@@ -13,7 +13,7 @@ import pytest
 from confluent_kafka import Producer
 from confluent_kafka.admin import NewTopic
 
-from harness import client, compacted, proc, shares
+from harness import client, compacted, proc, protocol, shares
 from harness.options import sized
 from harness.shares import ACCEPT, DEAD_LETTER_TOPIC, GROUP, REJECT, TAKES_DEAD_LETTERS, TOPIC, Member
 
@@ -21,6 +21,7 @@ pytestmark = pytest.mark.chronik_only
 PROPERTIES = {**shares.PROPERTIES, "log.cleaner.backoff.ms": 200, "log.cleaner.dedupe.buffer.size": 4 << 20}
 SHORT_LIVED = {"share.record.lock.duration.ms": 1000, "share.delivery.count.limit": 2}
 ON_FIRST_NODE = {"assignment": [[1]]}
+ONE_STATE_REPLICA = {"share.coordinator.state.topic.replication.factor": 1, "share.coordinator.state.topic.min.isr": 1}
 # 10 kB each. The quota allows 80 of them before it throttles.
 THROTTLED_RECORDS = sized(100, 120)
 # Case -> the right outcome.
@@ -88,6 +89,21 @@ def records_are_written_between_the_first_two_members_of_a_group_with_latest(clu
     queue.write([b"between"] * 5)
     second, seen = Member(queue).join(), set()
     return lambda: seen.update(second.fetch().acquired) or f"{len(seen)} of 5 records arrive"
+
+
+@case("5 of 5 records arrive")
+def the_offsets_are_reset_while_a_former_member_keeps_its_session(cluster):
+    queue = new_queue(cluster)
+    queue.write([b"job"] * 5)
+    member, seen = Member(queue).join(), set()
+    member.acknowledge(*accepted(member.take()))
+    member.heartbeat(member_epoch=-1)
+    response = member.connection.call("AlterShareGroupOffsets", 0, group_id=queue.group, topics=[
+        {"topic_name": queue.topic, "partitions": [{"partition_index": 0, "start_offset": 0}]}])
+    assert response["error_code"] == 0
+    member.epoch = 0
+    member.join()
+    return lambda: seen.update(member.fetch().acquired) or f"{len(seen)} of 5 records arrive"
 
 
 @case("5 of 5 records arrive")
@@ -248,3 +264,20 @@ def test_outcome(clusters, run):
     print(f"\n{run.__name__.replace('_', ' ')}:")
     print(*(f"    {kind:8} {text}" for kind, text in outcomes.items()), sep="\n")
     assert outcomes["chronik"] == CASES[run]
+
+
+def test_a_group_that_joins_a_partition_without_a_leader_gets_all_later_records(servers):
+    cluster = servers.cluster(PROPERTIES | {"offsets.topic.replication.factor": 1, **ONE_STATE_REPLICA},
+                              controllers=(1,), brokers=(1, 2))
+    first, second = cluster.nodes[1].start(), cluster.nodes[2]
+    # The coordinators' topics are created while only the first node runs.
+    Member(new_queue(cluster)).join()
+    second.start()
+    queue = shares.Queue(first.bootstrap, {"share.auto.offset.reset": "latest"}, assignment=[[2]])
+    queue.write([b"older than the group"] * 2)
+    second.stop()
+    member = Member(queue).join()
+    second.start()
+    queue.write([b"job"] * 3)
+    member.connection = protocol.Connection(second.bootstrap)
+    assert sorted(member.take().acquired) == [2, 3, 4]

@@ -104,6 +104,10 @@ crate::call::calls! {
     ListWaitingRecords { group: String, topic: String, partition: i32, limit: usize } -> share::Waiting,
         versions 0.., by Leader, needs [Describe on Group(group), Describe on Topic(topic)], Reads;
 
+    /// Has a broker read the stored state of a share group again, after the group's offsets were reset or deleted.
+    CheckShareState { group: String } -> (),
+        versions 0.., by EachBroker, needs [ClusterAction on Cluster], Reads;
+
     /// Delivers or cancels the records at `offsets`, or else all paused ones. Returns how many it has changed.
     AlterWaitingRecords {
         group: String,

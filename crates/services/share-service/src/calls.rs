@@ -6,7 +6,7 @@ use chronik_broker_core::calls::Handlers;
 use chronik_broker_core::coordinators::groups::check_share_groups_enabled;
 use chronik_calls::share::Counts;
 use chronik_calls::{
-    AlterWaitingRecords, CountShareRecords, CountWaitingRecords, ListWaitingRecords, Refusal,
+    AlterWaitingRecords, CheckShareState, CountShareRecords, CountWaitingRecords, ListWaitingRecords, Refusal,
 };
 use chronik_types::acl::ResourceType;
 use chronik_types::share::SharePartitionKey;
@@ -31,6 +31,10 @@ pub(crate) fn add_handlers(service: &Arc<Shares>, handlers: &mut Handlers) {
             }
         }
         Ok(waiting)
+    });
+    handlers.add(service, |shares, _, CheckShareState { group }| async move {
+        shares.check_states(&group);
+        Ok(())
     });
     handlers.add(service, |shares, _, call: AlterWaitingRecords| async move {
         shares.loaded(&call.group, &call.topic, call.partition).await?.act(call.action, call.offsets).await

@@ -102,6 +102,20 @@ impl Shares {
         queue.counts()
     }
 
+    /// Has the group's share partitions check their stored state before they deliver another record.
+    fn check_states(&self, group: &str) {
+        let first =
+            SharePartitionKey { group: group.into(), topic: TopicId::ZERO, partition: PartitionIndex(0) };
+        let queues: Vec<Arc<Queue>> = {
+            let all = self.queues.lock();
+            let of_group = all.range(first..).take_while(|(key, _)| *key.group == *group);
+            of_group.map(|(_, queue)| Arc::clone(queue)).collect()
+        };
+        for queue in queues {
+            queue.change(|state, _| state.wants_check = true);
+        }
+    }
+
     /// Lets the locks of a group, or of all groups, time out now. Returns the number of records that were held.
     pub fn expire_locks(&self, group: Option<&str>) -> u64 {
         let queues: Vec<Arc<Queue>> = self.queues.lock().values().cloned().collect();

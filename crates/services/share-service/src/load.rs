@@ -24,7 +24,7 @@ use chronik_replica::share::{Refusal, SharePartition, StateChange};
 use chronik_runtime::owner::Owner;
 use chronik_tier::reader::Client;
 use chronik_types::share::DeliveryState;
-use chronik_types::{ErrorCode, Millis, Offset};
+use chronik_types::{ErrorCode, LeaderEpoch, Millis, Offset};
 use chronik_wire::messages::ShareGroupDescribeRequest;
 
 use super::queue::{Closure, Queue};
@@ -78,7 +78,8 @@ impl Queue {
         };
         let log = self.log_offsets().map_err(Closure::Refused)?;
         let rules = rules(&self.coordinators.cluster, &self.key.group);
-        let machine = SharePartition::load(stored.start_offset, &stored.batches, rules, self.clocks());
+        let machine =
+            SharePartition::load(stored.start_offset, &stored.batches, stored.lock_ms, rules, self.clocks());
         self.change(|state, now| {
             assert!(
                 state.machine.is_none(),
@@ -144,9 +145,10 @@ impl Queue {
         }
         let start_offset = match *chosen {
             Some(offset) => offset,
-            None => *chosen.insert(self.choose_start().await?),
+            None => *chosen.insert(self.choose_start(stored.log_epoch).await?),
         };
-        let change = StateChange { start_offset, delivery_complete_count: 0, batches: Vec::new() };
+        let change =
+            StateChange { start_offset, delivery_complete_count: 0, batches: Vec::new(), lock_ms: 0 };
         self.submit(None, stored.state_epoch, change).await?;
         Ok(StoredState { start_offset, ..stored })
     }
@@ -222,7 +224,12 @@ impl Queue {
             .filter(|batch| matches!(batch.state, DeliveryState::Acknowledged | DeliveryState::Archived));
         let finished: i64 = finished.map(|batch| batch.last.0 - batch.first.0 + 1).sum();
         let delivery_complete_count = i32::try_from(finished).unwrap_or(i32::MAX);
-        let change = StateChange { start_offset, delivery_complete_count, batches: kept.batches.clone() };
+        let change = StateChange {
+            start_offset,
+            delivery_complete_count,
+            batches: kept.batches.clone(),
+            lock_ms: kept.lock_ms,
+        };
         self.submit(None, state_epoch, change).await?;
         Ok(StoredState { state_epoch, ..kept })
     }
@@ -234,13 +241,19 @@ impl Queue {
         let start_offset = stored.start_offset;
         let log = self.log_offsets().map_err(|refusal| refusal.code)?;
         if start_offset > log.start && start_offset <= log.high_watermark {
-            let change = StateChange { start_offset, delivery_complete_count: -1, batches: Vec::new() };
+            let change = StateChange {
+                start_offset,
+                delivery_complete_count: -1,
+                batches: Vec::new(),
+                lock_ms: stored.lock_ms,
+            };
             self.submit(None, stored.state_epoch, change).await?;
         }
         Ok(stored)
     }
 
-    async fn choose_start(&self) -> Result<Offset, ErrorCode> {
+    /// `joined_in` is the partition's leader epoch at the group's first join, if no leader told its end offset then.
+    async fn choose_start(&self, joined_in: LeaderEpoch) -> Result<Offset, ErrorCode> {
         let cluster = &self.coordinators.cluster;
         if let Some(synced) = self.source.sync_acknowledged(&cluster.env) {
             synced.over().await;
@@ -249,7 +262,12 @@ impl Queue {
         let epoch = self.epoch();
         match cluster.share_group_config(&self.key.group).offset_reset {
             OffsetReset::Earliest => Ok(log.start),
-            OffsetReset::Latest => Ok(log.high_watermark),
+            OffsetReset::Latest if joined_in.0 < 0 => Ok(log.high_watermark),
+            OffsetReset::Latest => {
+                let end = self.source.with_log(|log, _| log.end_offset_for_epoch(joined_in)).flatten();
+                Ok(end
+                    .map_or(log.high_watermark, |end| end.end_offset.max(log.start).min(log.high_watermark)))
+            }
             OffsetReset::ByDuration { ms } => {
                 let query = TimestampQuery::AtOrAfter(Millis(cluster.env.now().0.saturating_sub(ms).max(0)));
                 let replicas = &self.coordinators.replicas;

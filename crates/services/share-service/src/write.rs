@@ -170,7 +170,7 @@ impl Queue {
     }
 
     pub(super) fn submit(&self, writes: Option<&Writes>, state_epoch: i32, change: StateChange) -> Writing {
-        let StateChange { start_offset, delivery_complete_count, batches } = change;
+        let StateChange { start_offset, delivery_complete_count, batches, lock_ms } = change;
         let epoch = self.epoch();
         let write = Write {
             state_epoch,
@@ -179,6 +179,7 @@ impl Queue {
             delivery_complete_count,
             batches,
             log_epoch: epoch,
+            lock_ms,
         };
         Box::pin(self.coordinators.ask_share_state(writes, self.key.clone(), write))
     }

@@ -389,6 +389,9 @@ pub enum Start {
     ByPolicy {
         end: Option<Offset>,
     },
+    /// As `share.auto.offset.reset` says, where `latest` means the end of this leader epoch. The broker fills this in
+    /// if the leader of that epoch does not tell its end offset.
+    AfterEpoch(LeaderEpoch),
 }
 
 impl JobPartition {

@@ -35,7 +35,12 @@ pub struct Write {
     /// The leader epoch of the data partition at the time of this write. A later leader looks up where that epoch ends
     /// in its log, to check that it has all records that the state refers to. -1 from Kafka's brokers, which do not
     /// send it.
+    ///
+    /// While no start offset is chosen, this is the epoch in which the group joined.
     pub log_epoch: LeaderEpoch,
+    /// The longest that a record lock of this leader, or of an earlier one, outlasts this leader. The next leader
+    /// waits that long, whatever the group's lock duration is by then. 0 unless the group is ordered by key.
+    pub lock_ms: i32,
 }
 
 /// Deletes the state, if there is one.
@@ -56,6 +61,8 @@ pub struct StoredState {
     pub batches: Vec<StateBatch>,
     /// The `log_epoch` of the last [`Write`]; -1 if there was none since the state was initialized.
     pub log_epoch: LeaderEpoch,
+    /// The `lock_ms` of the last [`Write`], or 0.
+    pub lock_ms: i32,
 }
 
 impl StoredState {
@@ -65,12 +72,14 @@ impl StoredState {
         start_offset: Offset,
         batches: &[StateBatch],
         log_epoch: LeaderEpoch,
+        lock_ms: i32,
     ) -> StoredState {
         StoredState {
             state_epoch,
             start_offset,
             batches: super::combine::combine(&[], batches, start_offset),
             log_epoch,
+            lock_ms,
         }
     }
 

@@ -76,10 +76,17 @@ impl Context<'_> {
             delivery_complete_count,
             batches: Vec::new(),
             log_epoch: stored.log_epoch,
+            lock_ms: stored.lock_ms,
         };
         let change = (leader_epoch != stored.leader_epoch).then(|| self.update_or_snapshot(stored, fence));
         let log_epoch = stored.log_epoch.unwrap_or(LeaderEpoch::NONE);
-        let state = StoredState { state_epoch, start_offset, batches: stored.batches.clone(), log_epoch };
+        let state = StoredState {
+            state_epoch,
+            start_offset,
+            batches: stored.batches.clone(),
+            log_epoch,
+            lock_ms: stored.lock_ms,
+        };
         Ok((change, StateReply::State(state)))
     }
 
@@ -108,6 +115,7 @@ impl Context<'_> {
             delivery_complete_count,
             batches,
             log_epoch,
+            lock_ms: write.lock_ms,
         };
         Ok((Some(self.update_or_snapshot(stored, update)), DONE))
     }

@@ -22,6 +22,8 @@ pub struct Snapshot {
     pub batches: Vec<StateBatch>,
     /// The `log_epoch` of the last [`super::Write`], if it had one.
     pub log_epoch: Option<LeaderEpoch>,
+    /// The `lock_ms` of the last [`super::Write`].
+    pub lock_ms: i32,
     /// When the snapshot was taken. Rewriting a cold snapshot keeps this time and updates `written`.
     pub created: Millis,
     pub written: Millis,
@@ -44,6 +46,7 @@ pub struct Update {
     pub(super) delivery_complete_count: i32,
     pub(super) batches: Vec<StateBatch>,
     pub(super) log_epoch: Option<LeaderEpoch>,
+    pub(super) lock_ms: i32,
 }
 
 /// One record.
@@ -84,6 +87,7 @@ impl Snapshot {
         }
         self.delivery_complete_count = update.delivery_complete_count;
         self.log_epoch = update.log_epoch;
+        self.lock_ms = update.lock_ms;
         combine_into(&mut self.batches, &update.batches, self.start_offset);
         self.updates = self.updates.saturating_add(1);
     }
@@ -160,6 +164,7 @@ fn write_snapshot(snapshot: &Snapshot) -> SnapshotValue {
         batches: snapshot.batches.iter().map(write_batch).collect(),
         delivery_complete_count: snapshot.delivery_complete_count,
         log_epoch: snapshot.log_epoch.unwrap_or(LeaderEpoch::NONE),
+        lock_ms: snapshot.lock_ms,
     }
 }
 
@@ -171,6 +176,7 @@ fn write_update(update: &Update) -> UpdateValue {
         batches: update.batches.iter().map(write_batch).collect(),
         delivery_complete_count: update.delivery_complete_count,
         log_epoch: update.log_epoch.unwrap_or(LeaderEpoch::NONE),
+        lock_ms: update.lock_ms,
     }
 }
 
@@ -192,6 +198,7 @@ fn read_snapshot(value: SnapshotValue) -> Result<Snapshot, DecodeError> {
         delivery_complete_count: value.delivery_complete_count,
         batches: read_batches(&value.batches)?,
         log_epoch: Some(value.log_epoch).filter(|epoch| epoch.0 >= 0),
+        lock_ms: value.lock_ms,
         created: value.created,
         written: value.written,
         ..Snapshot::default()
@@ -206,5 +213,6 @@ fn read_update(value: UpdateValue) -> Result<Update, DecodeError> {
         delivery_complete_count: value.delivery_complete_count,
         batches: read_batches(&value.batches)?,
         log_epoch: Some(value.log_epoch).filter(|epoch| epoch.0 >= 0),
+        lock_ms: value.lock_ms,
     })
 }

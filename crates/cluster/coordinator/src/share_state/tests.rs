@@ -99,6 +99,7 @@ fn write(start: i64, delivery_complete_count: i32, batches: &[StateBatch]) -> Wr
         delivery_complete_count,
         batches,
         log_epoch: LeaderEpoch::NONE,
+        lock_ms: 0,
     }
 }
 
@@ -188,7 +189,13 @@ fn writes_add_up_and_every_few_become_a_snapshot() {
     let batches = vec![batch(3, 4, Available, 1), batch(5, 5, Archived, 2), batch(6, 9, Available, 1)];
     assert_eq!(
         world.ask(0, read(0)),
-        Ok(StoredState { state_epoch: 1, start_offset: Offset(3), batches, log_epoch: LeaderEpoch::NONE })
+        Ok(StoredState {
+            state_epoch: 1,
+            start_offset: Offset(3),
+            batches,
+            log_epoch: LeaderEpoch::NONE,
+            lock_ms: 0
+        })
     );
 }
 
@@ -324,6 +331,7 @@ fn an_update_with_minus_one_leaves_the_leader_epoch_and_the_start_offset() {
         Snapshot { leader_epoch: LeaderEpoch(4), start_offset: Offset(9), ..Snapshot::default() };
     stored.apply(&state::Update {
         log_epoch: None,
+        lock_ms: 0,
         snapshot_epoch: 0,
         leader_epoch: LeaderEpoch::NONE,
         start_offset: Offset::NONE,

@@ -166,11 +166,12 @@ impl SharePartition {
     /// Returns a lower bound on when the next lock or retry backoff ends. The bound is loose, so it rarely changes.
     pub fn next_expiry(&self) -> Option<Duration> {
         let pause_end = self.runs.paused().next().map(|(until, ..)| until);
-        self.next_expiry.into_iter().chain(pause_end).min()
+        self.next_expiry.into_iter().chain(pause_end).chain(self.unknown_key_until()).min()
     }
 
     /// Releases the records whose locks have ended by `now`, and ends the pauses that are over.
     pub fn expire(&mut self, now: Duration) {
+        self.end_former_locks(now);
         self.end_pauses(now);
         if self.next_expiry.is_none_or(|expiry| now < expiry) {
             return;
@@ -185,6 +186,7 @@ impl SharePartition {
 
     /// Takes note of a lock that ends at `until`.
     pub(super) fn expire_by(&mut self, until: Duration) {
+        self.lock_bound.note_lock(until);
         self.next_expiry = Some(self.next_expiry.map_or(until, |expiry| expiry.min(until)));
     }
 

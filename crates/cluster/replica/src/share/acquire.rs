@@ -205,6 +205,9 @@ impl SharePartition {
         if !self.defers() {
             return u64::MAX;
         }
+        if self.has_unstored_duration() {
+            return 0;
+        }
         let totals = self.runs.totals();
         let used = totals.acquired + totals.unwritten + totals.writing;
         u64::try_from(2 * i64::from(self.rules.window) - used).unwrap_or(0)

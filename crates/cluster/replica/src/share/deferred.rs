@@ -59,7 +59,9 @@ impl SharePartition {
     /// leader restores the pauses. Returns how many pauses it has ended or shortened.
     pub fn deliver_now(&mut self, offsets: Option<&[Offset]>) -> u64 {
         if let Some(offsets) = offsets {
-            return self.change_deferred(offsets, Run::end_pause);
+            let ended = self.change_deferred(offsets, Run::end_pause);
+            self.finish_removed();
+            return ended;
         }
         let retries: Vec<Range<Offset>> = self.paused_retries().collect();
         for offsets in &retries {

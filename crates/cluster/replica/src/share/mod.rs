@@ -19,6 +19,7 @@ mod acknowledge;
 mod acquire;
 mod batches;
 mod deferred;
+mod former_locks;
 mod memory;
 mod order;
 mod persist;
@@ -38,8 +39,9 @@ pub use batches::{LogBatch, Packed, Unpacked};
 pub use persist::StateChange;
 
 use batches::Batches;
+use former_locks::{FormerLocks, LockBound};
 use memory::Cap;
-use order::{FormerLocks, Order};
+use order::Order;
 use runs::{RecordState, Runs, len};
 
 /// The group's settings that a share partition follows.
@@ -156,6 +158,7 @@ pub struct SharePartition {
     /// The keys of the unfinished records, if the group is ordered by key.
     order: Option<Order>,
     former_locks: FormerLocks,
+    lock_bound: LockBound,
     /// Set while memory is short.
     cap: Option<Cap>,
     /// No lock ends before this time.
@@ -172,8 +175,14 @@ pub struct SharePartition {
 
 impl SharePartition {
     /// Restores a share partition from its stored state. `stored` need not line up with the log's batches, and offsets
-    /// that it leaves out count as never delivered.
-    pub fn load(start: Offset, stored: &[StateBatch], rules: Rules, now: Clocks) -> SharePartition {
+    /// that it leaves out count as never delivered. `lock_ms` is the stored [`StateChange::lock_ms`].
+    pub fn load(
+        start: Offset,
+        stored: &[StateBatch],
+        lock_ms: i32,
+        rules: Rules,
+        now: Clocks,
+    ) -> SharePartition {
         let mut runs = Runs::new(start);
         for batch in stored {
             let range = batch.first.max(runs.end())..Offset(batch.last.0.saturating_add(1));
@@ -194,11 +203,14 @@ impl SharePartition {
             });
         }
         runs.advance();
+        let stored_lock = Duration::from_millis(lock_ms.try_into().unwrap_or(0));
+        let until = now.monotonic + rules.lock_duration.max(stored_lock);
         let mut partition = SharePartition {
             rules,
             order: None,
             cap: None,
-            former_locks: FormerLocks { end: runs.end(), until: now.monotonic + rules.lock_duration },
+            former_locks: FormerLocks { end: runs.end(), until },
+            lock_bound: LockBound::new(stored_lock, until),
             runs,
             log: LogOffsets::default(),
             batches: Batches::default(),
@@ -303,9 +315,11 @@ impl SharePartition {
     }
 
     /// Finishes the available offsets below the log start. A member that holds such a record may still acknowledge it.
+    /// A record that a member may hold from the former leader stays unfinished until that lock has ended.
     fn finish_removed(&mut self) {
+        self.pause_unreadable(self.runs.start()..self.log.start);
         self.runs.update(self.runs.start()..self.log.start, |offsets, run| {
-            if run.state == RecordState::Available {
+            if run.state == RecordState::Available && !run.may_be_held {
                 run.decide(RecordState::Archived);
                 self.tally.removed += offsets;
             }

@@ -44,18 +44,15 @@ pub(super) struct Order {
     is_opaque: bool,
     /// Whether the next record cannot join those in `keys` (see `is_opaque`). No key is read until `keys` is empty.
     is_stalled: bool,
+    /// Whether a member may hold a record that the log no longer has. That record may have any key, so no key is read
+    /// until the former leader's locks have ended.
+    pub(super) has_unknown_key: bool,
 }
 
 pub(super) struct Key {
     pub(super) name: Box<[u8]>,
     /// The offsets of the key's records, from the first that is not durably finished.
     pub(super) offsets: VecDeque<Offset>,
-}
-
-/// The locks that the former leader may have granted. They are on offsets below `end`, and expire by the time `until`.
-pub(super) struct FormerLocks {
-    pub(super) end: Offset,
-    pub(super) until: Duration,
 }
 
 impl Order {
@@ -122,7 +119,6 @@ impl SharePartition {
             let (key, is_opaque) = match batch.slot(offset) {
                 Slot::Packed => return Err(Need::Unpack(batch.packed())),
                 Slot::Gap { end } => {
-                    order.read_end = end.min(offsets.end);
                     self.pass_gap(offset..end.min(offsets.end));
                     self.drop_if_spent(batch_end);
                     continue;
@@ -179,7 +175,10 @@ impl SharePartition {
     /// Returns the next offsets whose keys are not known and may be read.
     fn next_unread_keys(&self) -> Option<Range<Offset>> {
         let has_room = |order: &Order| self.cap.is_none_or(|cap| order.keys.len() < cap.keys);
-        let order = self.order.as_ref().filter(|order| !order.is_stalled && has_room(order))?;
+        let order = self
+            .order
+            .as_ref()
+            .filter(|order| !order.is_stalled && !order.has_unknown_key && has_room(order))?;
         let from = order.read_end.max(self.log.start);
         let known = self.runs.within(from..self.readable_end()).find(|(_, run)| !run.is_durably_finished());
         let unread = self.runs.end()..self.readable_end();
@@ -188,9 +187,13 @@ impl SharePartition {
     }
 
     fn pass_gap(&mut self, gap: Range<Offset>) {
+        self.pause_unreadable(gap.clone());
+        if let Some(order) = &mut self.order {
+            order.read_end = gap.end;
+        }
         self.runs.update(gap, |_, run| {
             run.is_blocked = false;
-            if run.state == RecordState::Available {
+            if run.state == RecordState::Available && !run.may_be_held {
                 run.decide(RecordState::Archived);
             }
         });

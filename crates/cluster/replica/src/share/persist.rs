@@ -23,13 +23,16 @@ pub struct StateChange {
     pub delivery_complete_count: i32,
     /// The changed offsets at or above `start_offset`.
     pub batches: Vec<StateBatch>,
+    /// The longest that a lock outlasts this leader; 0 unless the group is ordered by key.
+    pub lock_ms: i32,
 }
 
 impl SharePartition {
     /// Whether [`SharePartition::begin_write`] has something to return.
     pub fn wants_write(&self) -> bool {
         let totals = self.runs.totals();
-        !self.is_writing && totals.unwritten > 0 && (self.is_write_urgent || totals.acquired == 0)
+        let has_changes = totals.unwritten > 0 && (self.is_write_urgent || totals.acquired == 0);
+        !self.is_writing && (has_changes || self.has_unstored_duration())
     }
 
     /// Returns the next write, unless one is in flight. [`SharePartition::end_write`] must follow.
@@ -56,7 +59,9 @@ impl SharePartition {
         }
         (self.is_writing, self.is_write_urgent) = (true, false);
         let delivery_complete_count = i32::try_from(finished).unwrap_or(i32::MAX);
-        Some(StateChange { start_offset, delivery_complete_count, batches })
+        let duration = self.order.is_some().then_some(self.rules.lock_duration);
+        let lock_ms = self.lock_bound.begin_write(duration, now.monotonic);
+        Some(StateChange { start_offset, delivery_complete_count, batches, lock_ms })
     }
 
     /// Applies the outcome of the write in flight.
@@ -64,6 +69,9 @@ impl SharePartition {
         assert!(self.is_writing, "only a write that has begun ends");
         self.is_writing = false;
         self.is_write_urgent |= !is_durable;
+        if is_durable {
+            self.lock_bound.note_durable();
+        }
         let storage = if is_durable { Storage::Durable } else { Storage::Unwritten };
         while let Some(range) = self.runs.first_writing() {
             let mut frees_keys = false;

@@ -19,7 +19,7 @@ async fn handle(context: RequestContext, request: Request) -> Response {
 }
 
 fn fill(stored: StoredState, result: PartitionResult) -> PartitionResult {
-    let StoredState { state_epoch, start_offset, batches, log_epoch } = stored;
+    let StoredState { state_epoch, start_offset, batches, log_epoch, lock_ms } = stored;
     let batches = batches.into_iter().map(|batch| read_share_group_state_response::StateBatch {
         first_offset: batch.first,
         last_offset: batch.last,
@@ -27,5 +27,12 @@ fn fill(stored: StoredState, result: PartitionResult) -> PartitionResult {
         delivery_count: batch.delivery_count,
         retry_at: batch.retry_at,
     });
-    PartitionResult { state_epoch, start_offset, state_batches: batches.collect(), log_epoch, ..result }
+    PartitionResult {
+        state_epoch,
+        start_offset,
+        state_batches: batches.collect(),
+        log_epoch,
+        lock_ms,
+        ..result
+    }
 }

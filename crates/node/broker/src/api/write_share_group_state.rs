@@ -37,5 +37,6 @@ fn call(data: &PartitionData) -> Option<Write> {
         delivery_complete_count: data.delivery_complete_count,
         batches: data.state_batches.iter().map(batch).collect::<Option<_>>()?,
         log_epoch: data.log_epoch,
+        lock_ms: data.lock_ms,
     })
 }

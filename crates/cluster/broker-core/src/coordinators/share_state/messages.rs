@@ -131,6 +131,7 @@ fn write_data(partition: PartitionIndex, call: &Write) -> write::PartitionData {
         delivery_complete_count: call.delivery_complete_count,
         state_batches: batches.collect(),
         log_epoch: call.log_epoch,
+        lock_ms: call.lock_ms,
     }
 }
 
@@ -153,5 +154,6 @@ fn stored_state(result: &read_response::PartitionResult) -> Outcome {
         result.start_offset,
         &batches,
         result.log_epoch,
+        result.lock_ms,
     )))
 }

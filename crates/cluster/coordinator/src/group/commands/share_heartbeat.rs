@@ -120,6 +120,9 @@ impl<T> GroupShard<T> {
         Self::subscribe(at, &mut draft, id, metadata)?;
         // Comparing all partitions is only needed after something has changed.
         let may_differ = resubscribed || self.may_topics_differ(at, &draft);
+        if may_differ {
+            await_absent_topics(at, &mut draft);
+        }
         let recheck = self.shares.recheck_from(&draft.name).map(|from| from <= at.clock);
         let may_initialize = recheck.unwrap_or(may_differ) && !self.shares.is_running(&draft.name);
         let missing = may_initialize.then(|| self.begin_initializing(at, &mut draft));
@@ -157,9 +160,8 @@ impl<T> GroupShard<T> {
             for topic in topics.iter().filter_map(|topic| at.view.topic(topic)) {
                 // As in Kafka, a partition that is added to a topic of the group is read from its beginning. The same
                 // goes for a topic that was created, or created again, while the group subscribed to it.
-                let is_known = known.initialized(topic.id).next().is_some()
-                    || known.had_other(&topic)
-                    || self.shares.awaited.get(&name).is_some_and(|names| names.contains(&topic.name));
+                let is_known =
+                    known.initialized(topic.id).next().is_some() || known.awaited.contains(&topic.name);
                 let start = if is_known { Start::At(Offset::ZERO) } else { Start::ByPolicy { end: None } };
                 for index in topic.indexes() {
                     if !known.is_initialized(topic.id, index) {
@@ -189,15 +191,6 @@ impl<T> GroupShard<T> {
         let group = self.group::<Share>(name).expect("it has a member");
         let state_epoch = group.epoch;
         let is_assigning = group.epoch > group.target_epoch;
-        if missing.is_some() {
-            let absent: SortedSet<Name> =
-                Share::topics(group).into_iter().filter(|topic| at.view.topic(topic).is_none()).collect();
-            if absent.is_empty() {
-                self.shares.awaited.remove(name);
-            } else {
-                self.shares.awaited.insert(name.clone(), absent);
-            }
-        }
         match missing {
             Some(missing) if missing.is_empty() => self.shares.checked(name),
             Some(missing) => self.start_job(name, JobKind::Initialize { state_epoch }, missing, None),
@@ -226,6 +219,15 @@ impl<T> GroupShard<T> {
         };
         self.reply(token, GroupReply::ShareHeartbeat(Ok(response)));
     }
+}
+
+/// Records the subscribed topics that do not exist, and forgets those that the members no longer subscribe to.
+fn await_absent_topics(at: &EventContext<'_>, draft: &mut Draft<'_, Share>) {
+    let topics = Share::topics(draft.group());
+    draft.edit_partitions(at.view, |known| {
+        known.awaited.retain(|topic| topics.contains(topic));
+        known.awaited.extend(topics.iter().filter(|topic| at.view.topic(topic).is_none()).cloned());
+    });
 }
 
 /// Validates the request's fields (`throwIfShareGroupHeartbeatRequestIsInvalid`).

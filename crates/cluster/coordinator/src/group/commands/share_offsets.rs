@@ -146,19 +146,12 @@ impl<T> GroupShard<T> {
         }
         let deleted: SortedSet<TopicId> = topics.iter().map(|(id, _)| *id).collect();
         let mut changes = Vec::new();
-        let mut awaited = Vec::new();
         for (name, group) in &self.state().share {
             if !group.own.partitions.topics().is_disjoint(&deleted) {
                 let mut partitions = group.own.partitions.clone();
-                partitions.retain(|topic| !deleted.contains(&topic));
+                partitions.retain(group, |topic| !deleted.contains(&topic));
                 changes.push(partitions.change(GroupKey { group: name.clone() }));
-                let subscribed: SortedSet<&Name> = group.subscribed.names().collect();
-                let gone = topics.iter().map(|(_, topic)| topic).filter(|topic| subscribed.contains(topic));
-                awaited.extend(gone.map(|topic| (name.clone(), topic.clone())));
             }
-        }
-        for (group, topic) in awaited {
-            self.shares.awaited.entry(group).or_default().insert(topic);
         }
         self.write_many(changes);
     }

@@ -38,9 +38,6 @@ pub(in crate::group) struct ShareJobs<T> {
     recheck: SortedMap<Name, Recheck>,
     /// The heartbeats that wait for their group's initialization, with their member ids.
     pub(in crate::group) held: SortedMap<Name, Vec<(T, Name)>>,
-    /// For each group, the topics that did not exist while its members subscribed to them. Every record of such a topic
-    /// was written after the members joined, so the group reads it from the beginning.
-    pub(in crate::group) awaited: SortedMap<Name, SortedSet<Name>>,
 }
 
 struct Recheck {
@@ -54,7 +51,7 @@ impl<T> ShareJobs<T> {
         let running = SortedMap::new();
         let recheck = SortedMap::new();
         let held = SortedMap::new();
-        ShareJobs { last_id: 0, waiting: Vec::new(), running, recheck, held, awaited: SortedMap::new() }
+        ShareJobs { last_id: 0, waiting: Vec::new(), running, recheck, held }
     }
 
     pub(in crate::group) fn is_running(&self, group: &str) -> bool {

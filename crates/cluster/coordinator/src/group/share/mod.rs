@@ -98,11 +98,12 @@ impl Policy for Share {
     fn fence<T>(shard: &mut GroupShard<T>, at: &EventContext<'_>, name: &Name, ids: &[Name]) {
         let mut draft = Draft::without(shard.state(), name, ids);
         shard.raise_share_epoch(at, &mut draft);
-        let is_empty = draft.group().members.is_empty();
-        let changes = draft.changes;
-        if is_empty {
-            shard.shares.awaited.remove(name);
+        if draft.group().members.is_empty() {
+            draft.edit_partitions(at.view, |known| {
+                known.awaited.retain(|topic| at.view.topic(topic).is_some())
+            });
         }
+        let changes = draft.changes;
         shard.write(&changes);
         shard.cancel_member_timers(name, ids);
     }
@@ -127,8 +128,8 @@ impl Draft<'_, Share> {
         edit: impl FnOnce(&mut SharePartitions),
     ) {
         let mut partitions = self.group().own.partitions.clone();
+        partitions.retain(self.group(), |topic| view.topic_by_id(topic).is_some());
         edit(&mut partitions);
-        partitions.retain(|topic| view.topic_by_id(topic).is_some());
         if partitions != self.group().own.partitions {
             self.push(partitions.change(self.key()));
         }

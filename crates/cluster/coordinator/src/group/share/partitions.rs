@@ -6,6 +6,7 @@
 
 use chronik_types::{Name, PartitionIndex, SortedMap, SortedSet, TopicId};
 
+use super::ShareGroup;
 use crate::group::records::{Change, DeletingTopic, GroupKey, SharePartitionsValue, ShareTopic};
 use crate::view::TopicView;
 
@@ -18,6 +19,9 @@ pub(in crate::group) struct SharePartitions {
     initializing: Topics,
     initialized: Topics,
     deleting: SortedMap<TopicId, Name>,
+    /// The topics that did not exist while members subscribed to them, until they are initialized. Every record of such
+    /// a topic was written after the members joined, so the group reads it from the beginning.
+    pub(in crate::group) awaited: SortedSet<Name>,
 }
 
 impl SharePartitions {
@@ -29,6 +33,7 @@ impl SharePartitions {
             initializing: value.initializing.iter().map(topic).collect(),
             initialized: value.initialized.iter().map(topic).collect(),
             deleting: value.deleting.iter().map(|topic| (topic.topic_id, topic.topic_name.clone())).collect(),
+            awaited: value.awaited.iter().cloned().collect(),
         }
     }
 
@@ -47,6 +52,7 @@ impl SharePartitions {
             initializing: topics(&self.initializing),
             initialized: topics(&self.initialized),
             deleting: deleting.collect(),
+            awaited: self.awaited.iter().cloned().collect(),
         };
         Change::SharePartitions(key, Some(value))
     }
@@ -70,11 +76,6 @@ impl SharePartitions {
         self.initialized.get(&topic).into_iter().flat_map(|(_, partitions)| partitions).copied()
     }
 
-    /// Whether the group still has state for a deleted topic that had the same name and a different id.
-    pub(in crate::group) fn had_other(&self, topic: &TopicView) -> bool {
-        self.initialized.iter().any(|(id, (name, _))| *name == topic.name && *id != topic.id)
-    }
-
     pub(in crate::group) fn is_initialized(&self, topic: TopicId, index: PartitionIndex) -> bool {
         self.initialized.get(&topic).is_some_and(|(_, partitions)| partitions.contains(&index))
     }
@@ -95,6 +96,7 @@ impl SharePartitions {
         partitions.remove(&index);
         self.initialized.entry(topic).or_insert_with(|| (name.clone(), SortedSet::new())).1.insert(index);
         if partitions.is_empty() {
+            self.awaited.remove(name);
             self.initializing.remove(&topic);
         }
     }
@@ -102,6 +104,7 @@ impl SharePartitions {
     pub(in crate::group) fn begin_deleting(&mut self, topic: &TopicView) {
         self.initializing.remove(&topic.id);
         self.initialized.remove(&topic.id);
+        self.awaited.remove(&topic.name);
         self.deleting.insert(topic.id, topic.name.clone());
     }
 
@@ -109,7 +112,11 @@ impl SharePartitions {
         self.deleting.remove(&topic);
     }
 
-    pub(in crate::group) fn retain(&mut self, keep: impl Fn(TopicId) -> bool) {
+    /// Drops the deleted topics, for which `keep` is false. Those that `group` subscribes to become awaited.
+    pub(in crate::group) fn retain(&mut self, group: &ShareGroup, keep: impl Fn(TopicId) -> bool) {
+        let gone = self.initializing.iter().chain(&self.initialized).filter(|(id, _)| !keep(**id));
+        let gone: SortedSet<&Name> = gone.map(|(_, (name, _))| name).collect();
+        self.awaited.extend(group.subscribed.names().filter(|name| gone.contains(name)).cloned());
         self.initializing.retain(|topic, _| keep(*topic));
         self.initialized.retain(|topic, _| keep(*topic));
         self.deleting.retain(|topic, _| keep(*topic));

@@ -154,6 +154,29 @@ fn a_topic_that_appears_under_a_running_group_is_read_from_its_beginning() {
 }
 
 #[test]
+fn a_new_coordinator_reads_an_awaited_topic_from_its_beginning() {
+    let mut world = world();
+    ask(&mut world, beat("m", 0, &["a", "later"]));
+    let id = world.cluster.topics.remove("a").unwrap().0;
+    world.with(|shard, at| shard.topics_deleted(at.view, &[(id, "a".into())]));
+    world.settle();
+    world.fail_over();
+    for (at, topic) in ["a", "later"].into_iter().enumerate() {
+        let id = TopicId(Uuid::from_u128(5000 + at as u128));
+        world.cluster.topics.insert(topic.into(), (id, vec![Vec::new()]));
+    }
+    // Each coordinator fails before it has initialized the partitions.
+    for _ in 0..2 {
+        world.start(beat("m", 0, &["a", "later"]));
+        let starts: Vec<_> = job(&mut world).partitions.iter().map(|one| one.start).collect();
+        assert_eq!(starts, [Start::At(Offset::ZERO); 2]);
+        world.fail_over();
+    }
+    ask(&mut world, beat("m", 0, &["a", "later"]));
+    assert!(world.shard.state().share["g"].own.partitions.awaited.is_empty());
+}
+
+#[test]
 fn a_slow_initialization_gives_a_short_interval() {
     let mut world = world();
     let token = world.start(beat("m", 0, &["a"]));

@@ -117,6 +117,62 @@ fn a_new_leader_pauses_only_the_keys_that_may_be_held() {
     assert_eq!(world.work(|_| false), 63);
 }
 
+/// Returns a new leader of two records with one key. A member may hold the first from the former leader.
+fn after_a_failover(first: Piece) -> World {
+    let mut world = World::with_keys(ORDERED, |_| Some(0), &[first, Piece::Plain(1)]);
+    world.load(0, &[stored(0, 0, DeliveryState::Available, 0)]);
+    world
+}
+
+fn assert_waits(world: &mut World, time: Duration, then: &str) {
+    let end = world.now + time;
+    for now in [world.now, end.saturating_sub(Duration::from_millis(1))] {
+        world.now = now;
+        assert_eq!(ranges(&world.take(1)), "");
+    }
+    assert_eq!(world.machine.next_expiry(), Some(end));
+    world.now = end;
+    assert_eq!(ranges(&world.take(1)), then);
+}
+
+#[test]
+fn a_key_stays_paused_although_the_held_record_is_trimmed() {
+    for is_key_read in [false, true] {
+        let mut world = after_a_failover(Piece::Plain(1));
+        if is_key_read {
+            assert_eq!(ranges(&world.take(1)), "");
+        }
+        world.offsets.start = Offset(1);
+        world.machine.observe(world.offsets, Millis(0));
+        assert_eq!(ranges(&world.take(1)), "");
+        assert_eq!(world.machine.start(), Offset(0), "a further leader finds the record too");
+        assert_waits(&mut world, LOCK, "1-1x1");
+    }
+}
+
+#[test]
+fn a_key_stays_paused_although_the_held_record_is_compacted() {
+    assert_waits(&mut after_a_failover(Piece::Removed(1)), LOCK, "1-1x1");
+}
+
+#[test]
+fn a_new_leader_waits_for_the_longest_lock_that_may_be_held() {
+    let lasting = |lock_duration| Rules { lock_duration, ..ORDERED };
+    let mut world = World::with_keys(ORDERED, |_| Some(0), &[Piece::Plain(2)]);
+    world.acquire(&demand("a", 1, true));
+    let batches = world.write().batches;
+    world.machine.set_rules(lasting(2 * LOCK));
+    assert_eq!(world.fetch("a", 1), "", "the longer duration is stored first");
+    assert_eq!(ranges(&world.take(1)), "0-0x1");
+    world.machine.set_rules(lasting(LOCK / 2));
+    for _ in 0..2 {
+        world.append(Piece::Plain(1));
+        assert_eq!(ranges(&world.take(1)), "");
+        world.load(0, &batches);
+    }
+    assert_waits(&mut world, 2 * LOCK, "0-0x1");
+}
+
 #[test]
 fn order_can_be_switched_on_and_off_while_records_are_held() {
     let mut world = World::with_keys(RULES, |_| Some(0), &[Piece::Plain(4)]);

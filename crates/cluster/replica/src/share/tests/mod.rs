@@ -64,6 +64,8 @@ struct World {
     key: fn(i64) -> Option<u8>,
     /// Reads below this offset fail.
     readable_from: Offset,
+    /// The lock duration of the last write.
+    lock_ms: i32,
     reads: usize,
     unpacks: usize,
 }
@@ -71,7 +73,7 @@ struct World {
 impl World {
     fn new(rules: Rules, pieces: &[Piece]) -> World {
         let (log, aborted, offsets) = Default::default();
-        let machine = SharePartition::load(Offset::ZERO, &[], rules, clocks(Duration::ZERO));
+        let machine = SharePartition::load(Offset::ZERO, &[], 0, rules, clocks(Duration::ZERO));
         let mut world = World {
             machine,
             log,
@@ -80,6 +82,7 @@ impl World {
             now: Duration::ZERO,
             key: |_| None,
             readable_from: Offset::ZERO,
+            lock_ms: 0,
             reads: 0,
             unpacks: 0,
         };
@@ -141,7 +144,8 @@ impl World {
     }
 
     fn load(&mut self, start: i64, stored: &[StateBatch]) {
-        self.machine = SharePartition::load(Offset(start), stored, self.machine.rules, clocks(self.now));
+        self.machine =
+            SharePartition::load(Offset(start), stored, self.lock_ms, self.machine.rules, clocks(self.now));
         self.machine.observe(self.offsets, Millis(0));
     }
 
@@ -196,6 +200,7 @@ impl World {
     fn write(&mut self) -> StateChange {
         let change = self.machine.begin_write(clocks(self.now)).unwrap();
         self.machine.end_write(true);
+        self.lock_ms = change.lock_ms;
         change
     }
 }
@@ -251,7 +256,10 @@ fn whole_batches_are_acquired_and_one_write_carries_all_acknowledgements() {
     world.acknowledge("a", 0, 19, Accept).unwrap();
     world.acknowledge("c", 30, 59, Accept).unwrap();
     let batches = vec![stored(30, 59, DeliveryState::Acknowledged, 1)];
-    assert_eq!(world.write(), StateChange { start_offset: Offset(20), delivery_complete_count: 30, batches });
+    assert_eq!(
+        world.write(),
+        StateChange { start_offset: Offset(20), lock_ms: 0, delivery_complete_count: 30, batches }
+    );
     assert_eq!((world.reads, world.unpacks), (1, 0));
 }
 
