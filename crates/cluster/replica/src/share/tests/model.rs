@@ -70,6 +70,8 @@ struct Model {
     retries: SortedMap<i64, Duration>,
     /// The ends of the locks that former leaders gave, by offset.
     lost_locks: SortedMap<i64, Duration>,
+    /// When the leader was last replaced.
+    reloaded: Duration,
 }
 
 /// One key is hot, and every seventh record has none.
@@ -102,10 +104,15 @@ impl Model {
     fn step(&mut self, step: Step) {
         let before = self.records.clone();
         self.apply(step);
-        let removed = self.records.range_mut(..self.world.offsets.start.0).map(|(_, record)| record);
-        removed
-            .filter(|record| record.state == RecordState::Available)
-            .for_each(|it| it.decide(RecordState::Archived));
+        let machine = &self.world.machine;
+        for (offset, record) in self.records.range_mut(..self.world.offsets.start.0) {
+            // A removed record that a member may hold from a former leader stays until that lock has ended.
+            if machine.runs.at(Offset(*offset)).is_some_and(|run| run.may_be_held) {
+                assert!(self.rules.is_ordered_by_key && self.world.now < self.reloaded + LOCK);
+            } else if record.state == RecordState::Available {
+                record.decide(RecordState::Archived);
+            }
+        }
         for (offset, old) in before {
             let new = &self.records[&offset];
             if let (RecordState::Acquired { .. }, RecordState::Available, Storage::Unwritten, Some(backoff)) =
@@ -218,10 +225,7 @@ impl Model {
                 .records
                 .range(..offset)
                 .any(|(at, record)| has_its_key(at) && is_open(record) && counts(*at, record))
-            || self
-                .lost_locks
-                .iter()
-                .any(|(at, until)| has_its_key(at) && is_ahead(until) && *at >= self.world.offsets.start.0)
+            || self.lost_locks.iter().any(|(at, until)| has_its_key(at) && is_ahead(until))
     }
 
     fn fetch(&mut self, demand: &Demand) {
@@ -327,7 +331,7 @@ impl Model {
         let machine = &self.world.machine;
         assert!(machine.could_have_stored(Offset(self.stored_start), &batches, machine.durable_progress()));
         self.world.load(self.stored_start, &batches);
-        self.writing = None;
+        (self.writing, self.reloaded) = (None, self.world.now);
         for (offset, record) in &mut self.records {
             let never = (0, DeliveryState::Available, Millis::NONE);
             let (count, state, _) = self.stored.get(offset).copied().unwrap_or(never);
@@ -414,8 +418,9 @@ proptest! {
         let rules = Rules { delivery_count_limit, window, read_committed, has_dead_letters, ..RULES };
         let rules = Rules { backoff, is_ordered_by_key, lookahead_max, ..rules };
         let world = World { key, ..World::new(rules, &[]) };
-        let (records, stored, retries, lost_locks) = Default::default();
-        let mut model = Model { world, rules, records, writing: None, stored_start: 0, stored, retries, lost_locks };
+        let (records, stored, retries, lost_locks, reloaded) = Default::default();
+        let mut model =
+            Model { world, rules, records, writing: None, stored_start: 0, stored, retries, lost_locks, reloaded };
         for step in steps {
             model.step(step);
         }
