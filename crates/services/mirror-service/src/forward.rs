@@ -13,7 +13,9 @@ use chronik_client::Error;
 use chronik_client::peers::Purpose;
 use chronik_client::route::{Leader, TopicRef};
 use chronik_log::ProducerSummary;
-use chronik_records::batch::{Entries, Entry, Header, OwnedHeader, Validated, has_records_of};
+use chronik_records::batch::{
+    Entries, Entry, Header, OwnedHeader, Validated, has_records_of, is_created_apart,
+};
 use chronik_replica::partition::Partition;
 use chronik_runtime::blocking;
 use chronik_runtime::wait::{Wait, run_until};
@@ -338,7 +340,7 @@ impl Sent {
         }
         // Check that the batch at that offset is ours: a source that has lost records reuses their offsets. An offset
         // below our log end at the time of sending is possible only for an idempotent producer's retry.
-        let may_share_id = self.may_share_id();
+        let (may_share_id, is_earlier) = (self.may_share_id(), base < *end);
         let identity = |batch: Header<'_>| {
             batch.has_producer().then(|| (batch.producer_id(), batch.producer_epoch(), batch.base_sequence()))
         };
@@ -347,8 +349,13 @@ impl Sent {
             move || {
                 let bytes = bytes_at(&partition, epoch, base)?;
                 let Some(Ok(found)) = Entries::new(&bytes).next() else { return Ok(None) };
-                let is_other = may_share_id
-                    && matches!(found, Entry::Batch(found) if has_records_of(found, &batch) == Some(false));
+                let is_other = match found {
+                    Entry::Batch(found) if may_share_id => {
+                        is_earlier && is_created_apart(found.header(), batch.header())
+                            || has_records_of(found, &batch) == Some(false)
+                    }
+                    _ => false,
+                };
                 Ok::<_, String>(Some((identity(found.describe().view()), is_other)))
             }
         };

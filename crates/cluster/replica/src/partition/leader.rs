@@ -18,7 +18,7 @@ use chronik_types::{
 
 use super::acknowledge::Unreplicated;
 use super::mirror::Appender;
-use super::{AppendOptions, Fence, Partition, PartitionState, Refusal, Role};
+use super::{AppendOptions, Fence, Partition, PartitionState, Refusal, Role, Verified};
 use crate::watch::{LastFetch, PartitionEvent};
 
 /// The partition state with which the controller makes this broker the leader.
@@ -265,7 +265,10 @@ impl Partition {
             may_be_replaced: is_replicated
                 && (sent.may_be_fenced || self.dir().is_handing_over() || leading.is_handing_over(sent.at)),
             first_verified: None,
-            shared_id: sent.may_share_id.then(|| state.end_of_copy().unwrap_or(Offset::ZERO)),
+            // Without verification, only its epoch fences a transactional batch, so it must not take an id over.
+            shared_id: sent.may_share_id.then(|| {
+                state.end_of_copy().filter(|_| verified != Some(Verified::Disabled)).unwrap_or(Offset::ZERO)
+            }),
         });
         self.abort_mirrored(state, now)?;
         let header = batch.header();

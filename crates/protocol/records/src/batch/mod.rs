@@ -45,7 +45,7 @@ pub use lookup::{TimestampedOffset, first_at_or_after, max_timestamp_from, max_t
 pub use message::Message;
 pub use records::{Record, RecordHeader, RecordHeaderIter, RecordHeaders, Records};
 pub use repair::{Place, repair};
-pub use resend::has_records_of;
+pub use resend::{has_records_of, is_created_apart};
 pub use validate::{Origin, TopicCompression, ValidateOptions, validate, validate_if_quick};
 pub use validated::Validated;
 pub use verify::{Verified, verify};

@@ -5,7 +5,7 @@
 //! first batch takes the id over from the copied batches. No batch is acknowledged unless the log has its records.
 
 use bytes::Bytes;
-use chronik_records::batch::{Batch, TimestampType, Validated, has_records_of};
+use chronik_records::batch::{Batch, TimestampType, Validated, has_records_of, is_created_apart};
 use chronik_types::Offset;
 
 use super::Log;
@@ -50,6 +50,9 @@ impl Log {
         };
         let stored =
             Batch::parse(&bytes).ok().filter(|one| one.header().base_offset() == original.first_offset);
+        if is_copied && stored.is_some_and(|stored| is_created_apart(stored.header(), header)) {
+            return false;
+        }
         // Without any evidence for a copied batch, risk a duplicate rather than a loss.
         stored.and_then(|stored| has_records_of(stored, batch)).unwrap_or(!is_copied || has_own_time)
     }
@@ -83,7 +86,7 @@ mod tests {
         builder.build_validated()
     }
 
-    fn copy(files: &Files, epoch: i16, count: i32) -> Log {
+    fn copy(files: &Arc<Files>, epoch: i16, count: i32) -> Log {
         let mut log = Log::open(files, opening(LogOptions::default(), 0, 0, false)).unwrap().0;
         for sequence in 0..count {
             let mut batch = batch(epoch, sequence, "old", Codec::Gzip);
