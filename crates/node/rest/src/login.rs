@@ -17,11 +17,11 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use chronik_broker::{Credentials, HttpClient, Identification, LOGIN_REQUESTS_MAX, Node, Peer};
 use chronik_security::Principal;
+use chronik_types::lock::Mutex;
 use futures_util::future::{Either, select};
 use hyper::header::{self, HeaderValue};
 use hyper::http::request::Parts;
 use tokio::sync::Notify;
-use chronik_types::lock::Mutex;
 
 use crate::reply::Reply;
 

@@ -26,8 +26,8 @@ use chronik_runtime::env::Env;
 use chronik_runtime::line_limit::LineLimit;
 use chronik_runtime::metrics::{Counter, Gauge};
 use chronik_runtime::tasks::Tasks;
-use chronik_types::{ErrorCode, Name, Offset, PartitionIndex, SortedMap, TopicId};
 use chronik_types::lock::Mutex;
+use chronik_types::{ErrorCode, Name, Offset, PartitionIndex, SortedMap, TopicId};
 use futures_util::future::BoxFuture;
 
 use crate::bucket::Bucket;
