@@ -150,10 +150,12 @@ impl Queue {
         self.change(|state, now| {
             state.waiters.remove(session.number);
             if let (Some(machine), Some(rules)) = (&mut state.machine, rules) {
+                let is_ordered = rules.is_ordered_by_key;
                 machine.set_rules(rules);
+                // With order by key, a member that may still be working keeps its locks until they time out.
                 if locks == Locks::HandedBack {
                     machine.hand_back(&session.member, now);
-                } else {
+                } else if !is_ordered {
                     machine.release(&session.member, now);
                 }
             }

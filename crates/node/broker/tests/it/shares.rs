@@ -15,6 +15,7 @@ use crate::rights::limit;
 use crate::support::records::{
     batch, compressed, create_request, delete_records, downgrade, produce, values,
 };
+use crate::support::requests::set_config;
 use crate::support::shares::{self, Acknowledgement};
 use crate::support::{Client, TestEnv, encode, node_and_tasks, share_state};
 
@@ -228,6 +229,23 @@ fn parked_fetches_get_records_in_the_order_of_their_arrival() {
         ["parked", "0-0x2 x"],
         "a closed connection releases"
     );
+}
+
+#[test]
+fn an_ordered_queue_keeps_the_locks_of_a_member_whose_connection_closes() {
+    const GROUP: i8 = 32;
+    let mut world = World::new(0);
+    let ordered = world.admin.call(1, &set_config((GROUP, "g"), "chronik.share.order", "key"));
+    assert_eq!(ordered.responses[0].error_code, ErrorCode::None);
+    world.produce(&["x"]);
+    let [mut first, mut second] = ["a", "b"].map(|id| world.member(id));
+    assert_eq!(first.fetch(&[]), "0-0x1 x");
+    drop(first);
+    assert_eq!(second.fetch(&[]), "parked");
+    world.env.pass(30_000);
+    world.env.wake_all();
+    let delivered = Some(shown(second.poll())).filter(|records| !records.is_empty());
+    assert_eq!(delivered.unwrap_or_else(|| second.fetch(&[])), "0-0x2 x");
 }
 
 #[test]
