@@ -21,6 +21,7 @@ from harness.brokers import REPLICATED
 from harness.registry import ORDER, Registry, order
 from harness.tools import chronik
 from mirror import sites
+from product.test_table_tools import with_store
 from tables import rows, tabling
 from tables.tabling import APPEND, UPSERT, Catalog, Reader, ReaderFailed
 from tiered import tiering
@@ -355,3 +356,17 @@ def test_a_table_catches_up_after_kafka_has_had_the_directory(servers):
     catalog.wait_current(node.bootstrap, topic)
     assert catalog.metadata(topic)["table-uuid"] == table
     assert_equal(Reader(servers, "DuckDB"), catalog, topic, wanted)
+
+
+def test_no_table_is_begun_in_a_store_that_is_not_the_clusters(servers):
+    own, other = (servers.directory / name for name in ("own", "other"))
+    node = servers.broker(tiering.BROKER | with_store(own)).start()
+    topic = client.create_topic(node.bootstrap, "tiered", config={"remote.storage.enable": "true", "segment.ms": 100})
+    proc.wait_until("a segment is uploaded", lambda: fill(node.bootstrap, topic, 1) or any(own.rglob("*.log")))
+    node.stop()
+    node.properties |= with_store(other)
+    node.start()
+    client.create_topic(node.bootstrap, "orders", config=APPEND)
+    proc.eventually(lambda: assert_contains(chronik("table", "list", "-b", node.bootstrap, expect=None),
+                                            "not the one that the cluster uses"))
+    assert not list(other.rglob("*.metadata.json"))

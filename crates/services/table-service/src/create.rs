@@ -8,6 +8,7 @@ use std::sync::Arc;
 use chronik_calls::table::folder;
 use chronik_config::stored::TableOrigin;
 use chronik_config::{TableConfig, TableMode};
+use chronik_metadata::cluster::REMOTE_LOG_METADATA_TOPIC;
 use chronik_runtime::store::{Object, StoreError};
 use chronik_table::Error;
 use chronik_table::columns::OWN_PREFIX;
@@ -183,6 +184,11 @@ impl Tables {
     /// Checks that this broker's object store is the cluster's, if tiered storage has given that store an id.
     pub(crate) async fn check_store(&self) -> Result<(), Failure> {
         let Some(remote) = &self.coordinators.replicas.remote else { return Ok(()) };
+        if self.cluster.image().state.topic_named(REMOTE_LOG_METADATA_TOPIC).is_some()
+            && !remote.knows_store()
+        {
+            return Err(Failure::RemoteSegmentsLoading);
+        }
         let Some(id) = remote.named_store() else { return Ok(()) };
         match remote.bucket.has_identity(id).await {
             Ok(true) => Ok(()),

@@ -118,6 +118,11 @@ impl Remote {
         state.followed.get(at.0 as usize).filter(|one| one.current_at.is_some())?.catalog.store()
     }
 
+    /// Whether the catalog that would record the id of the cluster's store is loaded.
+    pub fn knows_store(&self) -> bool {
+        self.with(STORE_PARTITION.topic_id, STORE_PARTITION.index, |_| ()).is_some()
+    }
+
     /// Returns the id of the cluster's store, if this broker's store had that id when it was last checked.
     pub fn confirmed_store(&self) -> Option<StoreId> {
         self.state.read().confirmed
