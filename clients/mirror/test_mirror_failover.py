@@ -129,6 +129,7 @@ def test_a_running_producer_with_the_id_of_a_copied_one_loses_nothing(servers):
             assert producer.flush(proc.DEADLINE) == 0
 
     source, target = (sites.site(servers).start() for _ in range(2))
+    errors = []
     now_ms = int(time.time() * 1000)
     # Both clusters give their first producer the id 0.
     old, new = (Producer({"bootstrap.servers": site.bootstrap, "enable.idempotence": True})
@@ -142,12 +143,16 @@ def test_a_running_producer_with_the_id_of_a_copied_one_loses_nothing(servers):
     mirror.start(*counts)
     mirror.wait_copied(source, counts)
     mirror("forward")
+    mirror.wait_until("the topics forward", lambda: all(
+        one["state"] == "forwarding" for one in mirror.describe()["topics"]))
     # A forwarded batch waits until the topic is writable, since the source takes it for the other producer's.
     for topic in counts:
-        new.produce(topic, "forwarded", partition=0, timestamp=now_ms)
+        new.produce(topic, "forwarded", partition=0, timestamp=now_ms,
+                    on_delivery=lambda error, _: errors.append(error))
     mirror.wait_until("the batches are retried", lambda: new.poll(0) or mirror.metric("forwarded_bytes_total") > 700)
     mirror("stop", "--yes")
     for topic, count in counts.items():
         send(new, topic, "new", 4)
         values = [message.value().decode() for message in client.read_messages(target.bootstrap, topic)]
+        assert not any(errors), errors
         assert values[count:] == ["forwarded", "new 0", "new 1", "new 2", "new 3"]

@@ -340,12 +340,14 @@ impl Sent {
         }
         // Check that the batch at that offset is ours: a source that has lost records reuses their offsets. An offset
         // below our log end at the time of sending is possible only for an idempotent producer's retry.
-        let (may_share_id, is_earlier) = (self.may_share_id(), base < *end);
+        let may_share_id = self.may_share_id();
+        let is_earlier = base < *end;
         let identity = |batch: Header<'_>| {
             batch.has_producer().then(|| (batch.producer_id(), batch.producer_epoch(), batch.base_sequence()))
         };
         let read = {
-            let (partition, epoch) = (Arc::clone(partition), *epoch);
+            let partition = Arc::clone(partition);
+            let epoch = *epoch;
             move || {
                 let bytes = bytes_at(&partition, epoch, base)?;
                 let Some(Ok(found)) = Entries::new(&bytes).next() else { return Ok(None) };

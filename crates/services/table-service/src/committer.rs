@@ -593,11 +593,11 @@ impl<'a> Committer<'a> {
         self.entry.warnings = self.progress.warnings.values().cloned().collect();
         self.entry.erasure = Removals::of(&metadata.properties)?.erasure.map(|last| Erasure {
             erased_ms: last.erased_ms,
-            deadline_ms: self
-                .entry
-                .policy
-                .deadline_ms(last.erased_ms)
-                .filter(|_| !self.entry.keeps_files(metadata)),
+            deadline_ms: if self.entry.keeps_files(metadata) {
+                None
+            } else {
+                self.entry.policy.deadline_ms(last.erased_ms)
+            },
             gone_ms: self
                 .entry
                 .erasure

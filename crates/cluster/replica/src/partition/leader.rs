@@ -266,8 +266,9 @@ impl Partition {
                 && (sent.may_be_fenced || self.dir().is_handing_over() || leading.is_handing_over(sent.at)),
             first_verified: None,
             // Without verification, only its epoch fences a transactional batch, so it must not take an id over.
-            shared_id: sent.may_share_id.then(|| {
-                state.end_of_copy().filter(|_| verified != Some(Verified::Disabled)).unwrap_or(Offset::ZERO)
+            shared_id: sent.may_share_id.then(|| match verified {
+                Some(Verified::Disabled) => Offset::ZERO,
+                _ => state.end_of_copy().unwrap_or(Offset::ZERO),
             }),
         });
         self.abort_mirrored(state, now)?;

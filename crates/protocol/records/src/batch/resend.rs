@@ -9,7 +9,8 @@ const DECOMPRESSED_MAX: usize = 16 << 20;
 /// Compaction may have removed some of the stored records. Timestamps are not compared, since a broker or a retrying
 /// client may have replaced them. Returns `None` if `stored` has no records left, or a batch cannot be decompressed.
 pub fn has_records_of(stored: Batch<'_>, sent: &Validated) -> Option<bool> {
-    let (old, new) = (stored.header(), sent.header());
+    let old = stored.header();
+    let new = sent.header();
     if old.record_count() == 0 {
         return None;
     }

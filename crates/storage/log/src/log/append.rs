@@ -85,7 +85,9 @@ impl Log {
         let header = batch.header();
         let marker = if header.is_control() { marker_in(header, batch.body()) } else { None };
         let mut checked = self.check_producer(header, marker, origin, circumstances);
-        if let Some(copied_end) = circumstances.shared_id.filter(|_| !header.is_control()) {
+        if let Some(copied_end) = circumstances.shared_id
+            && !header.is_control()
+        {
             checked = self.check_shared_id(batch, checked, copied_end);
         }
         if let Some(original) = checked? {
