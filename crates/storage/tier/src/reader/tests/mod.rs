@@ -13,6 +13,7 @@ use chronik_log::{AbortedTxn, Located, SegmentIndexes};
 use chronik_records::batch::{BatchBuilder, Compression, Header};
 use chronik_runtime::env::Env;
 use chronik_runtime::wait::{Wait, WaitOrDeadline};
+use chronik_types::lock::Mutex;
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, TopicId};
 use futures_util::future::{join, join_all, select};
 
@@ -48,7 +49,7 @@ fn amplification(world: &World) -> f64 {
 
 /// Fetches like a consumer of many partitions: 8 MiB at a time, the partitions in turn.
 async fn consume_all(world: &World, log: &Log, partitions: Range<i32>, pause: Duration) {
-    let copy = |index| Log { index, segments: log.segments.lock().clone().into(), ..Log::default() };
+    let copy = |index| Log { index, segments: Mutex::new(log.segments.lock().clone()), ..Log::default() };
     let mut left: Vec<_> = partitions.map(|index| (source(&Arc::new(copy(index))), 0)).collect();
     while !left.is_empty() {
         let wait = Wait::new();
@@ -139,7 +140,7 @@ fn chunks_are_downloaded_once_and_clients_that_stop_reading_give_way() {
     let world = limited(16, options);
     let log = log(&world, 1, 100, 100_000);
     let copy =
-        |index| Arc::new(Log { index, segments: log.segments.lock().clone().into(), ..Log::default() });
+        |index| Arc::new(Log { index, segments: Mutex::new(log.segments.lock().clone()), ..Log::default() });
     let stop = |client: i32| {
         let world = &world;
         let log = source(&copy(client));
@@ -154,7 +155,8 @@ fn chunks_are_downloaded_once_and_clients_that_stop_reading_give_way() {
     let log = self::log(&world, 1, 20, 100_000);
     let began = world.clock.elapsed();
     for index in 0..20 {
-        let paused = Arc::new(Log { index, segments: log.segments.lock().clone().into(), ..Log::default() });
+        let paused =
+            Arc::new(Log { index, segments: Mutex::new(log.segments.lock().clone()), ..Log::default() });
         assert!(matches!(
             world.run(world.readers.read(&source(&paused), request(CLIENT, 0))),
             Taken::Batches(_)
