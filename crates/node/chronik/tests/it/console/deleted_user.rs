@@ -7,7 +7,7 @@ use std::time::Duration;
 use chronik_security::sasl::{Client, JaasEntry, Mechanism};
 
 use super::{Visitor, node_with_users};
-use crate::node::{Node, data_dir, free_ports, wait_until};
+use crate::node::{Node, chronik, data_dir, free_ports, wait_until};
 
 const MECHANISM: &str = "SCRAM-SHA-256";
 
@@ -93,7 +93,8 @@ fn an_unknown_user_looks_like_a_known_one_also_after_a_restart() {
     };
     let node = node_with_users(&data, &[]);
     add_user(&node, "carol", &["--iterations", "8192"]);
-    wait_until("the cluster is set up", || node.has_logged("Assigned partition __meta-0"));
+    let has_feed = || chronik(&["topic", "describe", "__meta", "-b", &node.address], "").status.success();
+    wait_until("the cluster is set up", has_feed);
     let [known, unknown] = ["carol", "nobody"].map(|user| salt_and_iterations(&node, user));
     assert!(known.len() == unknown.len() && unknown.ends_with(",i=8192"), "{known} {unknown}");
     node.stop();
