@@ -212,7 +212,7 @@ fn stale_writers_and_other_clusters_change_nothing() {
     put("c.1", 3, 1, saved(15, 3, 0, (0, 5)));
     let other = put("c.2", 1, 1, saved(99, 0, 99, (9, 9)));
     let loaded = || load(&bucket).now_or_never().unwrap();
-    assert_eq!(loaded().unwrap()["c.1"], saved(20, 1, 50, (2, 30)));
+    assert_eq!(loaded().unwrap()["c.1"], Saved { sequence: 9, ..saved(20, 1, 50, (2, 30)) });
     let mut emptied = loaded().unwrap().remove("c.2").unwrap();
     emptied.forget_deleted();
     assert!(emptied.partitions.is_empty() && emptied.offsets[&7].groups.is_empty());
