@@ -25,7 +25,7 @@ Every option takes these forms:
 | value | examples |
 | --- | --- |
 | DURATION | `500ms`, `30s`, `1h30m`, `7d`, `P7D`; a plain number means seconds |
-| TIME | `2026-03-01`, `2026-03-01T12:00` (UTC), `-1h` (an hour ago), `@1772323200000` (milliseconds) |
+| TIME | `2026-03-01`, `2026-03-01T12:00` (UTC), `2026-03-01T14:00+02:00`, `-1h` (an hour ago), `@1772323200000` (milliseconds) |
 | SIZE | `4096`, `500kB`, `1MB` (powers of 1,000), `64KiB`, `2GiB` (powers of 1,024) |
 
 So does a setting in milliseconds or bytes that a command sends: `retention.ms=7d`. There a plain number keeps the

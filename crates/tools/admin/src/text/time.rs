@@ -1,9 +1,10 @@
-//! Parses and formats timestamps (ISO 8601 in UTC, from and to epoch milliseconds) and durations.
+//! Parses and formats timestamps (ISO 8601, from and to epoch milliseconds) and durations.
 
 use std::time::Duration;
 
 use chronik_types::Millis;
-use jiff::civil::DateTime;
+use jiff::civil::{DateTime, Time};
+use jiff::fmt::temporal::Pieces;
 use jiff::{SignedDuration, Span, SpanRelativeTo};
 
 use super::is_number;
@@ -22,17 +23,27 @@ pub fn format(timestamp: Millis) -> String {
     }
 }
 
-/// Reads a date (`2026-03-01`), with or without a time (`T12:00`, `T12:00:00`, `T12:00:00.250`) and a `Z`, in UTC.
+/// Reads a date (`2026-03-01`), with or without a time (`T12:00`, `T12:00:00.250`) and an offset (`Z`, `+02:00`).
+/// Without an offset, the time is in UTC.
 fn parse(text: &str) -> Option<Millis> {
-    let text = text.strip_suffix('Z').unwrap_or(text).replacen(' ', "T", 1);
-    let time: DateTime = text.parse().ok()?;
-    // jiff accepts more forms, and would silently drop an offset such as `+02:00`.
-    let is_known_form = matches!(text.len(), 10 | 16 | 19 | 23) && format!("{time:.3}").starts_with(&text);
-    is_known_form.then(|| Millis(time.duration_since(EPOCH).as_millis() as i64))
+    // jiff takes no `Z` after a date that has no time.
+    let without_z = text.strip_suffix('Z');
+    let pieces = Pieces::parse(without_z.unwrap_or(text)).ok()?;
+    let offset = pieces.to_numeric_offset();
+    // jiff also reads `20260301`, which may be meant as a number. A zone's name alone would need a database of zones.
+    let has_hyphens = text.as_bytes().get(4) == Some(&b'-');
+    let is_zone_clear = if offset.is_some() { without_z.is_none() } else { pieces.time_zone_annotation().is_none() };
+    if !has_hyphens || !is_zone_clear {
+        return None;
+    }
+    let local = pieces.date().to_datetime(pieces.time().unwrap_or(Time::MIN)).duration_since(EPOCH);
+    let utc = local - SignedDuration::from_secs(offset.map_or(0, |offset| i64::from(offset.seconds())));
+    // Round up, so that "at or after this time" takes in no earlier record.
+    Some(Millis((utc.as_nanos() + 999_999).div_euclid(1_000_000) as i64))
 }
 
-/// Parses a point in time: a date in UTC (`2026-03-01`, `2026-03-01T12:00`), a duration before now (`-1h`), or
-/// milliseconds since the epoch (`@1772323200000`).
+/// Parses a point in time: a date in UTC (`2026-03-01`, `2026-03-01T12:00`) or with an offset
+/// (`2026-03-01T14:00+02:00`), a duration before now (`-1h`), or milliseconds since the epoch (`@1772323200000`).
 ///
 /// # Errors
 /// The text is none of these. The message shows the forms.
@@ -45,7 +56,7 @@ pub fn moment(text: &str) -> Result<Millis, String> {
         Some(platform::now().0 - i64::try_from(back.as_millis()).ok()?)
     };
     let found = since_epoch().or_else(ago).map(Millis).or_else(|| parse(text));
-    found.ok_or_else(|| "write it as 2026-03-01T12:00 (UTC), -1h (an hour ago) or @MILLISECONDS".to_owned())
+    found.ok_or_else(|| "write it as 2026-03-01T12:00 (UTC), 2026-03-01T14:00+02:00, -1h (an hour ago) or @MILLISECONDS".to_owned())
 }
 
 /// Parses a duration: `500ms`, `30s`, `1h30m`, `7d`, or ISO 8601 as in Kafka's tools (`P7D`). A number without a unit
@@ -148,6 +159,22 @@ mod tests {
     }
 
     #[test]
+    fn an_offset_is_applied_and_a_fraction_is_rounded_up() {
+        for text in [
+            "2026-03-01Z",
+            "2026-03-01T00:00:00Z",
+            "2026-03-01T02:00+02",
+            "2026-03-01T02:00:00.000+02:00",
+            "2026-03-01T05:30:00.000+0530",
+            "2026-02-28 19:00:00-05:00",
+            "2026-03-01T01:00:00+01:00[Europe/Berlin]",
+            "2026-02-28T23:59:59.999001+00:00",
+        ] {
+            assert_eq!(moment(text), Ok(Millis(1_772_323_200_000)), "{text}");
+        }
+    }
+
+    #[test]
     fn known_instants_are_written_and_read() {
         for (millis, text) in [
             (0, "1970-01-01T00:00:00.000Z"),
@@ -173,7 +200,9 @@ mod tests {
             "2026-03-01T24:00",
             "2026-3-1",
             "+026-03-01",
-            "2026-03-01T12:00+02",
+            "20260301",
+            "2026-03-01T12:00+02:00Z",
+            "2026-03-01T12:00[Europe/Berlin]",
         ] {
             assert_eq!(parse(bad), None, "{bad}");
         }
