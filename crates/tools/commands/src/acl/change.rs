@@ -10,7 +10,7 @@ use serde_json::json;
 
 use crate::Printer;
 use crate::options::connect::Connect;
-use crate::output::print::printable;
+use crate::output::print::{NOTHING_CHANGED, printable};
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -29,6 +29,9 @@ pub struct Arguments {
     /// Only for clients at this address, or in this network (10.0.0.0/8)
     #[arg(long, value_name = "ADDRESS")]
     from: Option<Network>,
+    /// Only check and show the changes
+    #[arg(long)]
+    dry_run: bool,
 }
 
 impl Arguments {
@@ -46,9 +49,18 @@ pub fn add(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     arguments.user.check_type()?;
     let acls = arguments.acls();
     let mut client = connect.client();
+    // CreateAcls cannot only validate, so a dry run compares with the list.
+    let present = if arguments.dry_run { Some(client.acls()?) } else { None };
     for acl in &acls {
-        client.add_acl(acl)?;
-        printer.line(sentence(acl))?;
+        let prefix = match &present {
+            Some(present) if present.contains(acl) => "exists already: ",
+            Some(_) => "would add: ",
+            None => {
+                client.add_acl(acl)?;
+                ""
+            }
+        };
+        printer.line(format!("{prefix}{}", sentence(acl)))?;
     }
     for note in unknown_names(&mut client, arguments) {
         note!("note: {}", printable(&note));
@@ -59,6 +71,11 @@ pub fn add(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
         for denying in acls.iter().filter_map(|acl| super::why::denied_by(&all, acl, &groups)) {
             note!("warning: another ACL takes precedence: {}", printable(&sentence(&denying)));
         }
+    }
+    if let Some(present) = present {
+        let new: Vec<String> = acls.iter().filter(|acl| !present.contains(acl)).map(ToString::to_string).collect();
+        printer.document(&json!({ "added": [], "wouldAdd": new }))?;
+        return printer.line(NOTHING_CHANGED);
     }
     let added: Vec<String> = acls.iter().map(ToString::to_string).collect();
     printer.document(&json!({ "added": added }))
@@ -96,12 +113,21 @@ fn unknown_names(client: &mut Client, arguments: &Arguments) -> Vec<String> {
 pub fn delete(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
     let acls = arguments.acls();
     let mut client = connect.client();
+    let present = if arguments.dry_run { Some(client.acls()?) } else { None };
     for acl in &acls {
-        if !client.delete_acl(acl)? {
+        let (exists, verb) = match &present {
+            Some(present) => (present.contains(acl), "would delete"),
+            None => (client.delete_acl(acl)?, "deleted"),
+        };
+        if !exists {
             bail!("there is no ACL \"{}\"; see `chronik acl list`", sentence(acl));
         }
-        printer.line(format!("deleted: {}", sentence(acl)))?;
+        printer.line(format!("{verb}: {}", sentence(acl)))?;
     }
     let deleted: Vec<String> = acls.iter().map(ToString::to_string).collect();
+    if arguments.dry_run {
+        printer.document(&json!({ "deleted": [], "wouldDelete": deleted }))?;
+        return printer.line(NOTHING_CHANGED);
+    }
     printer.document(&json!({ "deleted": deleted }))
 }

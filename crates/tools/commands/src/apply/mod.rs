@@ -25,7 +25,7 @@ use serde_json::json;
 use crate::Printer;
 use crate::options::connect::Connect;
 use crate::options::registry::Location;
-use crate::output::print::printable;
+use crate::output::print::{NOTHING_CHANGED, printable};
 use crate::terminal::confirm::confirm;
 use change::Change;
 use file::Declared;
@@ -90,7 +90,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     printer.document(&json!({ "executed": !arguments.dry_run, "changes": changes }))?;
     match (changes.is_empty(), arguments.dry_run) {
         (true, _) => printer.line("nothing to change"),
-        (false, true) => printer.line("nothing was changed; run this without --dry-run to do it"),
+        (false, true) => printer.line(NOTHING_CHANGED),
         (false, false) => Ok(()),
     }
 }

@@ -11,7 +11,7 @@ use crate::Printer;
 use crate::options::assignment::Assignment;
 use crate::options::connect::Connect;
 use crate::options::settings;
-use crate::terminal::confirm::confirm_loss;
+use crate::output::print::NOTHING_CHANGED;
 
 #[derive(clap::Args)]
 pub struct Describe {
@@ -36,6 +36,9 @@ pub struct Set {
     /// Do not ask before shortening retention or switching compaction on
     #[arg(long, short)]
     yes: bool,
+    /// Only check and show the changes
+    #[arg(long)]
+    dry_run: bool,
     /// Only for this broker; without it, for every broker
     #[arg(long, value_name = "ID")]
     broker: Option<i32>,
@@ -101,12 +104,17 @@ pub fn set(arguments: &Set, printer: &mut Printer) -> Result<()> {
     }
     let owner = owner(arguments.broker);
     let mut client = arguments.connect.client();
-    if !arguments.yes {
-        confirm_loss(&mut client, &owner, &changes)?;
+    if arguments.dry_run {
+        settings::preview(&mut client, &owner, &changes)?;
+    } else {
+        settings::alter(&mut client, &owner, &changes, arguments.yes)?;
     }
-    client.alter_settings(&[(owner.clone(), changes)])?;
     let shown: Vec<_> = set.iter().map(|one| (one.key.clone(), one.to_string())).collect();
     let shown = settings::changes(&shown, &arguments.unset);
     printer.document(&shown.iter().cloned().collect::<Value>())?;
+    if arguments.dry_run {
+        settings::print(printer, &owner, &shown, "would no longer be set")?;
+        return printer.line(NOTHING_CHANGED);
+    }
     settings::print(printer, &owner, &shown, "is no longer set")
 }

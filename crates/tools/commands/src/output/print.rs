@@ -141,6 +141,9 @@ impl Printer {
     }
 }
 
+/// The last line of a command that ran with `--dry-run`.
+pub const NOTHING_CHANGED: &str = "nothing was changed; run this without --dry-run to do it";
+
 const WRITE: &str = "write the result";
 
 /// Escapes all control characters as JSON does (`\u001b`), so that the text stays on one line.

@@ -4,6 +4,7 @@ use std::io::{IsTerminal, stdin};
 
 use anyhow::{Context, Result, ensure};
 use chronik_admin::retention::Loss;
+use chronik_admin::text::{counted, named};
 use chronik_admin::{Changes, Client, Owner, note, platform};
 
 /// Whether there is a terminal to ask in.
@@ -22,6 +23,17 @@ pub fn confirm(what: &str) -> Result<()> {
     stdin().read_line(&mut answer).context("read the answer")?;
     ensure!(matches!(answer.trim(), "y" | "Y" | "yes"), "nothing was changed");
     Ok(())
+}
+
+/// Asks before a deletion, unless the user has said `yes`. A script is not asked, and goes ahead.
+///
+/// # Errors
+/// The user does not agree.
+pub fn confirm_deletion(yes: bool, kind: &str, names: &[String], consequence: &str) -> Result<()> {
+    if yes || names.is_empty() || !can_ask() {
+        return Ok(());
+    }
+    confirm(&format!("This deletes {}: {}. {consequence}", counted(names.len(), kind), named(names)))
 }
 
 /// Asks for confirmation if changes of settings would shorten retention or switch compaction on.

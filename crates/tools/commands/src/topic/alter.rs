@@ -13,7 +13,7 @@ use crate::moves::{Plan, carry_out, names, refused};
 use crate::options::candidates::topics;
 use crate::options::connect::Connect;
 use crate::options::settings;
-use crate::terminal::confirm::confirm_loss;
+use crate::output::print::NOTHING_CHANGED;
 
 const MIN_IN_SYNC: &str = "min.insync.replicas";
 
@@ -40,6 +40,9 @@ pub struct Arguments {
     /// Do not ask before shortening retention or switching compaction on
     #[arg(long, short)]
     yes: bool,
+    /// Only check and show the changes
+    #[arg(long)]
+    dry_run: bool,
 }
 
 /// Runs `chronik topic alter`.
@@ -47,7 +50,7 @@ pub struct Arguments {
 /// # Errors
 /// There is no such topic, or the cluster refuses a change.
 pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
-    let Arguments { name, partitions, replication_factor, throttle, set, unset, yes } = arguments;
+    let Arguments { name, partitions, replication_factor, throttle, set, unset, yes, dry_run } = arguments;
     if partitions.is_none() && replication_factor.is_none() && set.is_empty() && unset.is_empty() {
         bail!("nothing to change: give --partitions, --replication-factor, --set or --unset");
     }
@@ -60,24 +63,32 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     // Change the configs first: they can be reverted, while added partitions cannot.
     let changes = settings::changes(set, unset);
     let owner = Owner::Topic(name.clone());
-    if !yes {
-        confirm_loss(&mut client, &owner, &changes)?;
+    if *dry_run {
+        settings::preview(&mut client, &owner, &changes)?;
+        settings::print(printer, &owner, &changes, "would be removed, so that the broker's value applies")?;
+    } else {
+        settings::alter(&mut client, &owner, &changes, *yes)?;
+        settings::print(printer, &owner, &changes, "was removed; the broker's value applies")?;
     }
-    if !changes.is_empty() {
-        client.alter_settings(&[(owner.clone(), changes.clone())])?;
-    }
-    settings::print(printer, &owner, &changes, "was removed; the broker's value applies")?;
     if let Some(factor) = *replication_factor {
         let execution =
-            Execution { execute: true, throttle: *throttle, at_once: AT_ONCE, connect: connect.clone() };
+            Execution { execute: !dry_run, throttle: *throttle, at_once: AT_ONCE, connect: connect.clone() };
         replicate(&mut client, name, factor.into(), &changes, &execution)?;
         printer.line(format!("topic {name}: replication factor {factor}"))?;
     }
     if let Some(count) = partitions {
-        client.add_partitions(name, *count)?;
+        if *dry_run {
+            client.check_partitions(name, *count)?;
+        } else {
+            client.add_partitions(name, *count)?;
+        }
         printer.line(format!("topic {name}: {count} partitions"))?;
     }
+    if *dry_run {
+        printer.line(NOTHING_CHANGED)?;
+    }
     printer.document(&json!({
+        "executed": !dry_run,
         "name": name,
         "partitions": partitions,
         "replicationFactor": replication_factor,
@@ -85,8 +96,8 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     }))
 }
 
-/// Reassigns the topic's partitions to `factor` replicas each, and waits. `changes` are the changes just made to its
-/// settings, which the broker may not know yet.
+/// Reassigns the topic's partitions to `factor` replicas each, and waits; in a dry run it only makes the plan.
+/// `changes` are this command's changes to the topic's settings, which the broker may not know yet.
 fn replicate(
     client: &mut Client,
     name: &str,
@@ -122,7 +133,9 @@ fn replicate(
     }
     let own = names(&survey.cluster, |topic, _| topic == name);
     let plan = Plan::new(&survey.cluster, planned).limited_to(own, &survey, execution)?;
-    carry_out(execution, client, &survey.cluster, &plan, |_| ())?;
+    if execution.execute {
+        carry_out(execution, client, &survey.cluster, &plan, |_| ())?;
+    }
     if let Some(first) = plan.left_out.first() {
         bail!(
             "left out: {}, such as {first}, without a leader to copy from; run this again when there is one",

@@ -20,6 +20,7 @@ use crate::options::candidates::topics;
 use crate::options::connect::Connect;
 use crate::options::topic_pattern::matching;
 use crate::output::each::{Done, each};
+use crate::terminal::confirm::confirm_deletion;
 
 /// How many of the topics that match a pattern are deleted with one request.
 const DELETED_AT_ONCE: usize = 500;
@@ -38,6 +39,9 @@ pub struct Arguments {
     /// Only show what would be deleted
     #[arg(long)]
     dry_run: bool,
+    /// Do not ask at a terminal; a pattern still needs --execute
+    #[arg(long, short)]
+    yes: bool,
     /// Succeed if a topic does not exist
     #[arg(long)]
     if_exists: bool,
@@ -72,6 +76,7 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
         let hint = if arguments.dry_run { "" } else { "; use --execute to do it" };
         return show(&names, hint, printer);
     }
+    confirm(arguments, &names)?;
     let earlier = kept(&client, &names, arguments.purge)?;
     let deleted = if arguments.names.iter().any(is_pattern) {
         delete_in_bulk(&mut client, &names)
@@ -114,6 +119,15 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
         }
     }
     outcome
+}
+
+fn confirm(arguments: &Arguments, names: &[String]) -> Result<()> {
+    let consequence = if arguments.purge {
+        "The records are removed at once, and cannot be undeleted."
+    } else {
+        "The records can be undeleted only while the cluster keeps them."
+    };
+    confirm_deletion(arguments.yes, "topic", names, consequence)
 }
 
 /// Returns the deleted topics with these names that are kept for an undelete. If `are_needed` is false, the lookup is
@@ -174,6 +188,7 @@ fn purge_one(arguments: &Arguments, client: &mut Client, printer: &mut Printer) 
     if arguments.dry_run {
         return show(&arguments.names, "", printer);
     }
+    confirm(arguments, &arguments.names)?;
     each(&arguments.names, printer, |name| undelete::purge(client, &deleted).map(|()| purged(name)))
 }
 

@@ -8,6 +8,7 @@ use serde_json::json;
 use crate::Printer;
 use crate::options::connect::Connect;
 use crate::output::each::{Done, each};
+use crate::terminal::confirm::confirm_deletion;
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -20,6 +21,9 @@ pub struct Arguments {
     /// Delete even the user that this command logs in as
     #[arg(long)]
     force: bool,
+    /// Do not ask at a terminal
+    #[arg(long, short)]
+    yes: bool,
 }
 
 pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
@@ -27,6 +31,7 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     if let Some(own) = own.filter(|own| !arguments.force && arguments.names.contains(own)) {
         bail!("you are logged in as {own}, and could not log in again; add --force if that is what you want");
     }
+    confirm_deletion(arguments.yes, "user", &arguments.names, "Passwords and group memberships are lost.")?;
     let mut client = connect.client();
     each(&arguments.names, printer, |name| {
         let was_there = users::delete(&mut client, name)?;
