@@ -3,21 +3,20 @@
 use chronik_calls::DescribeNetwork;
 pub use chronik_calls::network::{Limit, Peer};
 
-use crate::facts::brokers;
 use crate::text::joined;
 use crate::{Client, Error};
 
 /// A buffer of this size is about as large as Linux lets one grow by default.
 const AMPLE_BYTES: u64 = 2 << 20;
 
-/// Returns the peers of all running brokers, each with its broker's id. A Kafka broker reports none.
+/// Returns the peers of all reachable brokers, each with its broker's id. A Kafka broker reports none.
 ///
 /// # Errors
-/// A broker does not answer, or refuses.
+/// No broker is reachable, or one fails the call.
 pub fn peers(client: &mut Client) -> Result<Vec<(i32, Peer)>, Error> {
     let mut peers = Vec::new();
-    for (id, _) in client.retry(brokers)?.all.iter().filter(|(_, broker)| !broker.fenced) {
-        match client.retry(|client| client.ask(Some(*id), "the network", &DescribeNetwork {})) {
+    for id in client.reachable_brokers("connections")? {
+        match client.retry(|client| client.ask(Some(id), "the network", &DescribeNetwork {})) {
             Err(Error::Kafka { .. }) => {}
             answer => peers.extend(answer?.peers.into_iter().map(|peer| (id.0, peer))),
         }

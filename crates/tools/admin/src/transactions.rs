@@ -45,8 +45,17 @@ impl Open {
 /// # Errors
 /// One of the brokers does not answer, or refuses the request.
 pub fn list(client: &mut Client) -> Result<Vec<Listed>, Error> {
+    let brokers = client.brokers()?;
+    list_at(client, &brokers)
+}
+
+/// Like [`list`], but asks only `brokers`.
+///
+/// # Errors
+/// As [`list`].
+pub fn list_at(client: &mut Client, brokers: &[NodeId]) -> Result<Vec<Listed>, Error> {
     let mut all = Vec::new();
-    for node in client.brokers()? {
+    for &node in brokers {
         let listed = client.call_node(node, 2, |_| ListTransactionsRequest::default())?;
         Error::check(format!("transactions of broker {node}"), listed.error_code, None)?;
         all.extend(listed.transaction_states.into_iter().map(|transaction| Listed {

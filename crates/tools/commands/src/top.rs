@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use chronik_admin::facts::brokers;
 use chronik_admin::group::{self, Totals};
 use chronik_admin::sizes::sizes;
 use chronik_admin::text::{size, time};
@@ -53,16 +54,18 @@ struct Sample {
     bytes: SortedMap<String, u64>,
     /// Each group's position and lag, by topic.
     groups: SortedMap<String, Totals>,
+    /// Whether there can be no groups beyond `groups`.
+    has_all_groups: bool,
 }
 
-/// A topic's rates between two samples.
+/// A topic's rates between two samples. `None` is unknown.
 struct Row<'a> {
     topic: &'a Topic,
-    records_per_second: f64,
-    bytes_per_second: f64,
+    records_per_second: Option<f64>,
+    bytes_per_second: Option<f64>,
     bytes: Option<u64>,
     /// How fast the committed offsets of all groups advance.
-    reads_per_second: f64,
+    reads_per_second: Option<f64>,
     /// The lag of the group that lags most; `None` if no group has offsets for the topic.
     lag: Option<i64>,
 }
@@ -114,9 +117,11 @@ fn sample(client: &mut Client) -> Result<Sample> {
     let at = platform::elapsed();
     let deadline = client.deadline();
     // Ignore errors, so that the topics are still shown while a coordinator is unavailable.
-    let listed = group::list(client).unwrap_or_default();
-    let groups = group::totals(client, &listed, None, deadline)?;
-    Ok(Sample { at, topics, ends, bytes, groups })
+    let listed = group::list(client).ok();
+    let groups = group::totals(client, listed.as_deref().unwrap_or_default(), None, deadline)?;
+    // A broker leaves out the groups that the user may not describe, without an error.
+    let has_all_groups = listed.is_some() && brokers(client).is_ok_and(|cluster| cluster.is_all_allowed);
+    Ok(Sample { at, topics, ends, bytes, groups, has_all_groups })
 }
 
 /// Computes each topic's rates, busiest first. Write rates are measured since `before`, and read rates since `oldest`.
@@ -137,29 +142,34 @@ fn rows<'a>(oldest: &Sample, before: &Sample, now: &'a Sample) -> Vec<Row<'a>> {
     }
     // A topic that retention has shrunk gets a byte rate of zero, not a negative one.
     let row = |topic: &'a Topic| {
-        let records = written(&topic.name, &before.ends, &now.ends);
+        let records = written(topic, &before.ends, &now.ends);
         let bytes = now.bytes.get(&topic.name).copied();
-        let more = bytes.unwrap_or(0).saturating_sub(before.bytes.get(&topic.name).copied().unwrap_or(0));
-        let (read, lag) = read.get(topic.name.as_str()).copied().unwrap_or_default();
+        let more = bytes.zip(before.bytes.get(&topic.name)).map(|(bytes, then)| bytes.saturating_sub(*then));
+        let read = read.get(topic.name.as_str()).copied().or(now.has_all_groups.then_some((0.0, None)));
         Row {
             topic,
-            reads_per_second: read / since(oldest),
-            lag,
-            records_per_second: records as f64 / seconds,
-            bytes_per_second: more as f64 / seconds,
+            reads_per_second: read.map(|(records, _)| records / since(oldest)),
+            lag: read.and_then(|(_, lag)| lag),
+            records_per_second: records.map(|records| records as f64 / seconds),
+            bytes_per_second: more.map(|more| more as f64 / seconds),
             bytes,
         }
     };
     let mut rows: Vec<Row<'_>> = now.topics.iter().map(row).collect();
-    rows.sort_by(|a, b| b.records_per_second.total_cmp(&a.records_per_second).then(b.bytes.cmp(&a.bytes)));
+    let rank = |row: &Row<'_>| row.records_per_second.unwrap_or(-1.0);
+    rows.sort_by(|a, b| rank(b).total_cmp(&rank(a)).then(b.bytes.cmp(&a.bytes)));
     rows
 }
 
-/// Returns the number of records written to a topic between two samples. Only partitions that are in both count, or a
-/// leader that answers again would add its whole log.
-fn written(topic: &str, before: &Ends, now: &Ends) -> i64 {
-    let partitions = now.range((topic.to_owned(), 0)..=(topic.to_owned(), i32::MAX));
-    partitions.filter_map(|(partition, end)| Some((end - before.get(partition)?).max(0))).sum()
+/// Returns the number of records written to a topic between two samples. Partitions without a leader take no records.
+/// The number is unknown if no partition has a leader, or if a sample lacks a partition that has one.
+fn written(topic: &Topic, before: &Ends, now: &Ends) -> Option<i64> {
+    let led = topic.partitions.iter().filter(|partition| partition.leader.is_some());
+    let counts = led.map(|partition| {
+        let key = (topic.name.clone(), partition.index);
+        Some((now.get(&key)? - before.get(&key)?).max(0))
+    });
+    counts.reduce(|sum, count| Some(sum? + count?))?
 }
 
 fn screen(now: &Sample, rows: &[Row<'_>]) -> String {
@@ -170,16 +180,31 @@ fn screen(now: &Sample, rows: &[Row<'_>]) -> String {
         .filter_map(|partition| partition.leader)
         .for_each(|leader| *leads.entry(leader).or_default() += 1);
     let leads: Vec<String> = leads.iter().map(|(node, count)| format!("node {node} leads {count}")).collect();
-    let records: f64 = rows.iter().map(|row| row.records_per_second).sum();
-    let bytes: f64 = rows.iter().map(|row| row.bytes_per_second).sum();
+    let records: Vec<_> = rows.iter().map(|row| row.records_per_second).collect();
+    let bytes: Vec<_> = rows.iter().map(|row| row.bytes_per_second).collect();
     let head = format!(
-        "{records:.0} records/s, {}/s written to {} topics\npartitions: {}; {leaderless} without a leader\n\n",
-        size(bytes as u64),
+        "{} records/s, {}/s written to {} topics\npartitions: {}; {leaderless} without a leader\n\n",
+        total(&records, whole).unwrap_or_else(|| "unknown".to_owned()),
+        total(&bytes, |rate| size(rate as u64)).unwrap_or_else(|| "unknown bytes".to_owned()),
         rows.len(),
         leads.join(", ")
     );
     let view = view_of(rows);
     head + &print::table(&print::headings(&view), view.lines())
+}
+
+/// Formats the sum of the known `rates`, as a lower bound if some are unknown. `None` if all are unknown.
+fn total(rates: &[Option<f64>], format: fn(f64) -> String) -> Option<String> {
+    let sum = format(rates.iter().flatten().fold(0.0, |sum, rate| sum + rate));
+    if rates.iter().all(Option::is_some) {
+        Some(sum)
+    } else {
+        rates.iter().any(Option::is_some).then(|| format!("≥ {sum}"))
+    }
+}
+
+fn whole(rate: f64) -> String {
+    format!("{rate:.0}")
 }
 
 fn view_of<'a>(rows: &'a [Row<'a>]) -> View<'a, Row<'a>> {
@@ -188,9 +213,9 @@ fn view_of<'a>(rows: &'a [Row<'a>]) -> View<'a, Row<'a>> {
         .json("recordsPerSecond", |row| row.records_per_second)
         .json("bytesPerSecond", |row| row.bytes_per_second)
         .json("readsPerSecond", |row| row.reads_per_second)
-        .column("Records/s", Cell::Count, |row| format!("{:.0}", row.records_per_second))
-        .column("Written", Cell::Bytes, |row| format!("{}/s", size(row.bytes_per_second as u64)))
-        .column("Read/s", Cell::Count, |row| format!("{:.0}", row.reads_per_second))
+        .column("Records/s", Cell::Count, |row| row.records_per_second.map(whole))
+        .column("Written", Cell::Bytes, |row| row.bytes_per_second.map(|rate| format!("{}/s", size(rate as u64))))
+        .column("Read/s", Cell::Count, |row| row.reads_per_second.map(whole))
         .field("maxLag", "Max lag", Cell::Count, |row| row.lag)
         .field("bytes", "Size", Cell::Bytes, |row| row.bytes)
         .column("Partitions", Cell::Count, |row| row.topic.partitions.len())
@@ -208,14 +233,40 @@ fn window() -> (usize, usize) {
 
 #[cfg(test)]
 mod tests {
+    use chronik_admin::Partition;
+    use chronik_types::{ErrorCode, TopicId};
+
     use super::*;
+
+    fn topic(leaders: &[Option<i32>]) -> Topic {
+        let partition = |(index, leader): (i32, &Option<i32>)| Partition {
+            index,
+            error: ErrorCode::None,
+            leader: leader.map(NodeId),
+            leader_epoch: 0,
+            replicas: vec![1],
+            isr: vec![1],
+            offline: Vec::new(),
+            arriving: None,
+        };
+        let partitions = (0..).zip(leaders).map(partition).collect();
+        Topic { name: "a".into(), id: TopicId::ZERO, is_internal: false, error: ErrorCode::None, partitions }
+    }
 
     #[test]
     fn a_leader_that_answers_again_adds_no_records() {
-        let ends = |all: &[(&str, i32, i64)]| -> Ends {
-            all.iter().map(|&(topic, index, end)| ((topic.to_owned(), index), end)).collect()
-        };
-        let before = ends(&[("a", 0, 10), ("b", 0, 0)]);
-        assert_eq!(written("a", &before, &ends(&[("a", 0, 13), ("a", 1, 9000), ("b", 0, 5)])), 3);
+        let ends = |all: &[i64]| -> Ends { (0..).zip(all).map(|(index, end)| (("a".to_owned(), index), *end)).collect() };
+        let (before, now) = (ends(&[10]), ends(&[13, 9000]));
+        assert_eq!(written(&topic(&[Some(1), Some(2)]), &before, &now), None);
+        assert_eq!(written(&topic(&[Some(1), None]), &before, &now), Some(3));
+        assert_eq!(written(&topic(&[None, None]), &before, &now), None);
+    }
+
+    #[test]
+    fn a_total_says_when_rates_are_unknown() {
+        assert_eq!(total(&[], whole).unwrap(), "0");
+        assert_eq!(total(&[Some(1.0), Some(2.0)], whole).unwrap(), "3");
+        assert_eq!(total(&[Some(1.0), None], whole).unwrap(), "≥ 1");
+        assert_eq!(total(&[None], whole), None);
     }
 }

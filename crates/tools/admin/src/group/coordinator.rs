@@ -55,8 +55,17 @@ pub fn find(client: &mut Client, group: &str) -> Result<NodeId, Error> {
 /// # Errors
 /// One of the brokers does not answer, or refuses the request.
 pub fn list(client: &mut Client) -> Result<Vec<Listed>, Error> {
+    let brokers = client.brokers()?;
+    list_at(client, &brokers)
+}
+
+/// Like [`list`], but asks only `brokers`.
+///
+/// # Errors
+/// As [`list`].
+pub fn list_at(client: &mut Client, brokers: &[NodeId]) -> Result<Vec<Listed>, Error> {
     let mut all = Vec::new();
-    for node in client.brokers()? {
+    for &node in brokers {
         let listed = client.call_node(node, 5, |_| ListGroupsRequest::default())?;
         Error::check(format!("groups of broker {node}"), listed.error_code, None)?;
         all.extend(listed.groups.into_iter().map(|group| Listed {

@@ -12,7 +12,7 @@ pub mod streams;
 mod totals;
 
 pub use crate::committed::{Committed, Offsets};
-pub use coordinator::{Listed, commit, commit_all, committed, committed_by, list};
+pub use coordinator::{Listed, commit, commit_all, committed, committed_by, list, list_at};
 pub use delete::{delete, delete_offsets};
 pub use describe::{
     Described, Kind, Member, check_empty, describe, describe_if_exists, member_counts, own_settings,

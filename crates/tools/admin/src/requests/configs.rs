@@ -1,6 +1,6 @@
 //! DescribeConfigs (32) and IncrementalAlterConfigs (44): the settings of topics, groups and brokers.
 
-use chronik_types::{ErrorCode, Name, NodeId, SortedMap};
+use chronik_types::{ErrorCode, Name, NodeId, SortedMap, SortedSet};
 use chronik_wire::messages::describe_configs_request::DescribeConfigsResource;
 use chronik_wire::messages::describe_configs_response::DescribeConfigsResourceResult;
 use chronik_wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
@@ -8,7 +8,7 @@ use chronik_wire::messages::{
     DescribeConfigsRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest,
 };
 
-use super::{Client, Error};
+use super::{Client, Error, Topic};
 
 const DESCRIBE_VERSION_MAX: i16 = 4;
 const ALTER_VERSION_MAX: i16 = 1;
@@ -226,6 +226,18 @@ impl Client {
             }
         }
         Ok(found)
+    }
+
+    /// Returns those of `topics` whose configs the user may not describe.
+    ///
+    /// # Errors
+    /// No broker answers.
+    pub fn topics_with_hidden_settings(&mut self, topics: &[Topic]) -> Result<SortedSet<String>, Error> {
+        let names: Vec<&str> = topics.iter().map(|topic| &*topic.name).collect();
+        let answers = self.topic_values(&names, &["cleanup.policy"])?;
+        let answers = topics.iter().zip(answers);
+        let hidden = answers.filter(|(_, answer)| matches!(answer, Err(ErrorCode::TopicAuthorizationFailed)));
+        Ok(hidden.map(|(topic, _)| topic.name.clone()).collect())
     }
 
     /// Returns the synonyms of `keys` for each topic, as `broker` sees them: every value that is set at topic or broker

@@ -15,6 +15,7 @@ mod metadata;
 mod offsets;
 mod partitions;
 mod quotas;
+mod reachable;
 mod retry;
 mod security;
 mod stored_state;

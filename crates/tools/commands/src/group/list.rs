@@ -18,7 +18,9 @@ pub struct Arguments {
 
 pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
     let mut client = connect.client();
-    let mut groups = client.retry(group::list)?;
+    let brokers = client.reachable_brokers("groups")?;
+    let mut groups = client.retry(|client| group::list_at(client, &brokers))?;
+    client.note_missing_coordinators("__consumer_offsets", "groups");
     let members = group::member_counts(&mut client, &groups);
     let deadline = client.deadline();
     let totals = group::totals(&mut client, &groups, None, deadline)?;

@@ -1,6 +1,7 @@
 //! `chronik tier status`: how much of each tiered topic is local, remote and waiting, and each broker's requests.
 
 use anyhow::{Result, ensure};
+use chronik_admin::text::named;
 use chronik_admin::tier::{Status, TieredPartition, TieredTopic, tiered};
 use chronik_admin::view::{Cell, View};
 use chronik_admin::{Client, Topic};
@@ -23,22 +24,32 @@ pub struct Arguments {
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let mut client = arguments.connect.client();
     let names: Vec<&str> = arguments.names.iter().map(String::as_str).collect();
-    let topics =
+    let mut topics =
         if names.is_empty() { client.retry(Client::all_topics)? } else { client.existing_topics(&names)? };
+    let hidden = client.topics_with_hidden_settings(&topics)?;
+    topics.retain(|topic| !hidden.contains(&topic.name));
+    let unknown: Vec<String> = hidden.iter().cloned().collect();
     let topics = tiered(&mut client, &topics)?;
     for name in &names {
         let is_tiered = topics.iter().any(|one| one.topic.name == *name);
         ensure!(
-            is_tiered,
+            is_tiered || hidden.contains(*name),
             "{name} is not tiered: `chronik topic alter {name} --set remote.storage.enable=true`"
         );
     }
     let status = Status::ask(&mut client, &topics.iter().map(|one| one.topic.clone()).collect::<Vec<_>>())?;
     if printer.is_json() {
-        return printer.document(&document(&topics, &status));
+        let mut document = document(&topics, &status);
+        document["unknownTopics"] = json!(unknown);
+        return printer.document(&document);
+    }
+    if !unknown.is_empty() {
+        printer.line(format!("unknown without the right DescribeConfigs: {}", named(&unknown)))?;
     }
     if topics.is_empty() {
-        printer.line("no topic has remote.storage.enable=true")?;
+        if unknown.is_empty() {
+            printer.line("no topic has remote.storage.enable=true")?;
+        }
     } else if names.is_empty() {
         let view = View::of(&topics).column("Topic", Cell::Topic, |one| &one.topic.name).column(
             "Partitions",

@@ -37,7 +37,13 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     each(&arguments.names, printer, |name| {
         let created = create(&mut client, arguments, name)?;
         let text = text(name, created.as_ref(), arguments.dry_run);
-        Ok(Done { document: json(name, created.as_ref()), text })
+        let existed = created.is_none();
+        let known = created.or_else(|| existing(&mut client, name));
+        // A broker answers a dry run with an id that no topic will ever have.
+        let known = known.map(|topic| {
+            if arguments.dry_run && !existed { Created { id: TopicId::ZERO, ..topic } } else { topic }
+        });
+        Ok(Done { document: json(name, existed, known.as_ref()), text })
     })
 }
 
@@ -57,13 +63,24 @@ fn create(client: &mut Client, arguments: &Arguments, name: &str) -> Result<Opti
     }
 }
 
-fn json(name: &str, created: Option<&Created>) -> serde_json::Value {
+/// Looks up a topic that already exists. Returns `None` if the user may create it but not describe it.
+fn existing(client: &mut Client, name: &str) -> Option<Created> {
+    let topic = client.existing_topics(&[name]).ok()?.pop()?;
+    Some(Created {
+        id: topic.id,
+        partitions: i32::try_from(topic.partitions.len()).ok()?,
+        replication_factor: i16::try_from(topic.replication_factor()).ok()?,
+    })
+}
+
+/// What the broker has not reported, such as the id in a dry run, is null.
+fn json(name: &str, existed: bool, known: Option<&Created>) -> serde_json::Value {
     json!({
         "name": name,
-        "id": created.map_or(TopicId::ZERO, |created| created.id).to_string(),
-        "existed": created.is_none(),
-        "partitions": created.map_or(-1, |created| created.partitions),
-        "replicationFactor": created.map_or(-1, |created| created.replication_factor),
+        "id": known.filter(|topic| topic.id != TopicId::ZERO).map(|topic| topic.id.to_string()),
+        "existed": existed,
+        "partitions": known.map(|topic| topic.partitions).filter(|count| *count > 0),
+        "replicationFactor": known.map(|topic| topic.replication_factor).filter(|factor| *factor > 0),
     })
 }
 

@@ -28,15 +28,19 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     } else {
         client.existing_topics(&arguments.names.iter().map(String::as_str).collect::<Vec<_>>())?
     };
-    let owners: Vec<Owner> = topics.iter().map(|topic| Owner::Topic(topic.name.clone())).collect();
-    let settings = client.settings_of(&owners, None)?;
+    let hidden = client.topics_with_hidden_settings(&topics)?;
+    let visible = topics.iter().filter(|topic| !hidden.contains(&topic.name));
+    let owners: Vec<Owner> = visible.map(|topic| Owner::Topic(topic.name.clone())).collect();
+    let mut settings = client.settings_of(&owners, None)?.into_iter();
     let [starts, ends] = offsets(&mut client, &topics)?;
     let names: Vec<&str> = topics.iter().map(|topic| &*topic.name).collect();
     let schedules = Schedule::concerning(&client, &names);
     let tables = Table::concerning(&client, &names);
     let (mirrored, _) = mirror::mirrored(&mut client, &topics)?;
     let mut documents = Vec::new();
-    for (at, (topic, mut configs)) in topics.iter().zip(settings).enumerate() {
+    for (at, topic) in topics.iter().enumerate() {
+        let is_visible = !hidden.contains(&topic.name);
+        let mut configs = if is_visible { settings.next().unwrap_or_default() } else { Vec::new() };
         configs.retain(|setting| setting.source == Source::Topic);
         let mirrored = mirrored.iter().find(|one| one.topic.id == topic.id).map(|one| &one.of);
         let mirrored = mirrored.filter(|of| of.state.is_read_only());
@@ -50,7 +54,7 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
                 "name": topic.name,
                 "id": topic.id.to_string(),
                 "internal": topic.is_internal,
-                "configs": configs.collect::<Value>(),
+                "configs": is_visible.then(|| configs.collect::<Value>()),
                 "partitions": partitions,
             }));
             continue;
@@ -69,6 +73,9 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
                 table.summary(),
                 table.status.name
             ))?;
+        }
+        if !is_visible {
+            printer.line("configs  unknown: they need the right DescribeConfigs on the topic")?;
         }
         for (at, (key, value)) in configs.enumerate() {
             printer.line(format!("{}  {key}={value}", if at == 0 { "configs" } else { "       " }))?;

@@ -41,7 +41,10 @@ pub struct One {
 }
 
 fn list(arguments: &Filter, connect: &Connect, printer: &mut Printer) -> Result<()> {
-    let mut all = connect.client().retry(transactions::list)?;
+    let mut client = connect.client();
+    let brokers = client.reachable_brokers("transactions")?;
+    let mut all = client.retry(|client| transactions::list_at(client, &brokers))?;
+    client.note_missing_coordinators("__transaction_state", "transactions");
     all.retain(|listed| !arguments.open || listed.state == ONGOING);
     printer.list(&view::cluster::transactions(&all), "no transactions")
 }

@@ -1,0 +1,57 @@
+//! Finds the brokers that a list can be collected from, and tells the user which part of the list stays unknown.
+
+use std::time::Duration;
+
+use chronik_types::NodeId;
+
+use super::{Client, Error};
+use crate::text::counted;
+use crate::{note, platform};
+
+/// How long to wait for a broker that is down to be fenced, after which other brokers do its work.
+const FAILOVER_WAIT: Duration = Duration::from_secs(12);
+const PAUSE: Duration = Duration::from_millis(200);
+
+impl Client {
+    /// Returns the live brokers that accept a connection. For each other one, notes that its `items` are unknown.
+    ///
+    /// # Errors
+    /// No broker answers, or one refuses the login.
+    pub fn reachable_brokers(&mut self, items: &str) -> Result<Vec<NodeId>, Error> {
+        let deadline = platform::elapsed() + FAILOVER_WAIT.min(self.timeout());
+        loop {
+            let (mut reached, mut missed) = (Vec::new(), Vec::new());
+            for node in self.retry(Client::brokers)? {
+                match self.reach(node) {
+                    Ok(()) => reached.push(node),
+                    Err(error) if error.is_retriable() || error.is_outcome_unknown() => missed.push((node, error)),
+                    Err(error) => return Err(error),
+                }
+            }
+            if !missed.is_empty() && platform::elapsed() < deadline {
+                platform::sleep(PAUSE);
+                continue;
+            }
+            for (node, error) in missed {
+                if reached.is_empty() {
+                    return Err(error);
+                }
+                note!("the {items} of broker {node} are unknown: {error}");
+            }
+            return Ok(reached);
+        }
+    }
+
+    /// Notes that some `items` are unknown if partitions of their coordinators' `topic` have no leader.
+    pub fn note_missing_coordinators(&mut self, topic: &str, items: &str) {
+        // Ignore errors: the list is still worth showing.
+        let topics = self.metadata(Some(&[topic]), false).map(|found| found.topics).unwrap_or_default();
+        let missing = topics.iter().flat_map(|one| &one.partitions).filter(|one| one.leader.is_none()).count();
+        if missing > 0 {
+            note!(
+                "the {items} in {} of {topic} are unknown, for lack of a leader; see `chronik cluster status`",
+                counted(missing, "partition")
+            );
+        }
+    }
+}
