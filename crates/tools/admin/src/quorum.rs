@@ -38,7 +38,21 @@ pub struct Member {
     pub listeners: Vec<(String, Address)>,
 }
 
+/// How to get a quorum whose voters can be added and removed.
+pub const MAKE_DYNAMIC: &str = "the quorum is static, so its voters cannot change; with all voters running, make it \
+    dynamic for good: `chronik cluster features --upgrade kraft.version=1 --execute`";
+
 impl Quorum {
+    /// Whether the voters are those of `controller.quorum.voters`, which has no directory ids.
+    pub fn is_static(&self) -> bool {
+        self.voters.iter().any(|voter| voter.directory.is_nil())
+    }
+
+    /// Returns `advice`, which changes the voters, after the step that a static quorum needs first.
+    pub fn advise(&self, advice: &str) -> String {
+        if self.is_static() { format!("{MAKE_DYNAMIC}. Then {advice}") } else { advice.to_owned() }
+    }
+
     /// Returns the voters and then the observers, each with its role.
     pub fn members(&self) -> impl Iterator<Item = (&'static str, &Member)> {
         let voters = self

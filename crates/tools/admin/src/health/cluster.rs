@@ -294,7 +294,12 @@ pub fn quorum(quorum: &Quorum) -> Vec<Finding> {
     let count = quorum.voters.len();
     let mut findings = Vec::new();
     for voter in quorum.voters.iter().filter(|voter| quorum.now() - voter.last_caught_up > BEHIND_MS) {
-        let remedy = format!("start it; if it is gone for good, `chronik cluster remove-voter {}`", voter.id);
+        let remedy = if quorum.is_static() {
+            // The upgrade to a dynamic quorum needs every voter, so it is no way out.
+            "start it; a static quorum cannot lose a voter, so a replacement needs the same id and address".to_owned()
+        } else {
+            format!("start it; if it is gone for good, `chronik cluster remove-voter {}`", voter.id)
+        };
         findings.push(
             Finding::wrong("quorum", format!("voter {} is not catching up", voter.id), remedy)
                 .follows_from([voter.id.0]),
@@ -302,11 +307,11 @@ pub fn quorum(quorum: &Quorum) -> Vec<Finding> {
     }
     if count.is_multiple_of(2) {
         let text = format!("{count} voters tolerate no more failures than {} do", count - 1);
-        let remedy = "use 3 or 5 voters: `chronik cluster add-voter` or `remove-voter`";
+        let remedy = quorum.advise("use 3 or 5 voters: `chronik cluster add-voter` or `remove-voter`");
         findings.push(Finding::warning("quorum", text, remedy));
     } else if count == 1 && !quorum.observers.is_empty() {
         let text = "there is only one voter: while it is down, topics, ACLs and leaders cannot change";
-        findings.push(Finding::warning("quorum", text, "use 3 voters: `chronik cluster add-voter`"));
+        findings.push(Finding::warning("quorum", text, quorum.advise("use 3 voters: `chronik cluster add-voter`")));
     }
     if findings.is_empty() {
         findings

@@ -1,12 +1,15 @@
 //! Generates the commands with which DuckDB, Spark and other Iceberg readers query a table.
 
+use std::path::Path;
+
 use anyhow::{Context, Result};
 use chronik_calls::table::NAMESPACE;
 use chronik_config::SecurityProtocol;
 
 use super::Table;
 use crate::schemas::Registry;
-use crate::{Client, Owner, Source};
+use crate::text::file;
+use crate::{Client, Owner, Security, Source};
 
 const WAREHOUSE_KEY: &str = "chronik.tables.catalog.warehouse";
 const LOGIN_KEYS: [&str; 2] = ["chronik.tables.catalog.token", "chronik.tables.catalog.credential"];
@@ -33,6 +36,16 @@ pub struct Catalog {
     files: Option<String>,
     /// The placeholders for the user and the secret, if the catalog needs a login.
     login: Option<[&'static str; 2]>,
+    /// The CA that signed the catalog's certificate, if the system does not trust it.
+    authority: Option<Authority>,
+}
+
+/// Where the user keeps a private CA's certificate.
+enum Authority {
+    /// The absolute path of a PEM file.
+    Pem(String),
+    /// In a Java trust store or in the client properties, where readers cannot use it.
+    Elsewhere,
 }
 
 impl Catalog {
@@ -50,7 +63,7 @@ impl Catalog {
             };
             let warehouse = set(WAREHOUSE_KEY).and_then(|one| one.value.clone());
             let login = LOGIN_KEYS.into_iter().find_map(set).map(|_| ["CLIENT_ID", "SECRET"]);
-            return Ok(Catalog { url, namespace, warehouse, files: None, login });
+            return Ok(Catalog { url, namespace, warehouse, files: None, login, authority: None });
         }
         let own = table.status.port.and_then(|port| Registry::url_at(client, committer, port, protocol));
         let base = if own.is_some() { own } else { Registry::url_of(client, protocol)? };
@@ -62,7 +75,22 @@ impl Catalog {
             warehouse: None,
             files: Some(base),
             login,
+            authority: None,
         })
+    }
+
+    /// Makes readers of the built-in catalog trust the CA that `security` trusts for the registry's port.
+    pub fn trusting(self, security: Option<&Security>) -> Catalog {
+        let Some(security) = security.filter(|_| self.files.is_some() && self.url.starts_with("https:")) else {
+            return self;
+        };
+        let settings = security.registry_settings();
+        let authority = match settings.get("ssl.truststore.location") {
+            _ if settings.contains_key("ssl.truststore.certificates") => Some(Authority::Elsewhere),
+            Some(path) => Some(pem_path(Path::new(path.trim())).map_or(Authority::Elsewhere, Authority::Pem)),
+            None => None,
+        };
+        Catalog { authority, ..self }
     }
 
     fn credential(&self) -> Option<String> {
@@ -122,6 +150,12 @@ impl Reader {
     }
 }
 
+/// Returns the absolute path of a file that holds certificates as PEM.
+fn pem_path(path: &Path) -> Option<String> {
+    let is_pem = file::read(path).ok()?.contains("-----BEGIN CERTIFICATE-----");
+    Some(std::path::absolute(path).ok().filter(|_| is_pem)?.display().to_string())
+}
+
 fn duckdb(catalog: &Catalog, name: &str) -> String {
     let Catalog { url, namespace, warehouse, login, .. } = catalog;
     let warehouse = warehouse.as_deref().unwrap_or_default();
@@ -129,8 +163,16 @@ fn duckdb(catalog: &Catalog, name: &str) -> String {
         || "AUTHORIZATION_TYPE 'none'".to_owned(),
         |[id, secret]| format!("CLIENT_ID '{id}', CLIENT_SECRET '{secret}'"),
     );
+    let trust = match &catalog.authority {
+        Some(Authority::Pem(path)) => format!("SET ca_cert_file = '{}';\n", path.replace('\'', "''")),
+        Some(Authority::Elsewhere) => {
+            "-- DuckDB reads only PEM files: save the certificate of your CA as ca.pem.\nSET ca_cert_file = 'ca.pem';\n"
+                .to_owned()
+        }
+        None => String::new(),
+    };
     format!(
-        "ATTACH '{warehouse}' AS chronik (TYPE iceberg, ENDPOINT '{url}', {login});\n\
+        "{trust}ATTACH '{warehouse}' AS chronik (TYPE iceberg, ENDPOINT '{url}', {login});\n\
          SELECT * FROM chronik.\"{namespace}\".\"{name}\" LIMIT 10;"
     )
 }

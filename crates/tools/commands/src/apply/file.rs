@@ -6,7 +6,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use chronik_admin::Entity;
 use chronik_admin::mirror::Definition;
 use chronik_admin::text::acl::{Resource, User as Principal, operation};
-use chronik_admin::text::{quota, setting};
+use chronik_admin::text::{file, quota, setting};
 use chronik_config::matches_pattern;
 use chronik_metadata::acl::Acl;
 use chronik_registry::model::{Content, name};
@@ -126,10 +126,9 @@ pub struct Rule {
 impl Declared {
     /// Reads and validates a file. It must contain each of the `required` lists, although they may be empty.
     pub fn read(path: &Path, required: &[String]) -> Result<Declared> {
-        let text = std::fs::read_to_string(path).with_context(|| format!("read {}", path.display()))?;
+        let text = file::read(path)?;
         let shown = path.display();
-        let mut declared: Declared = yaml_serde::from_str(&text).with_context(|| shown.to_string())?;
-        let lists: Value = yaml_serde::from_str(&text).with_context(|| shown.to_string())?;
+        let (mut declared, lists) = parse_document(&text).with_context(|| shown.to_string())?;
         if let Some(list) =
             required.iter().find(|list| !lists.get(list.as_str()).is_some_and(Value::is_sequence))
         {
@@ -178,6 +177,27 @@ impl Declared {
             .chain(self.user_groups.iter().map(|one| format!("user group {}", one.name)))
             .chain(self.quotas.iter().map(|one| format!("the quota of {}", quota::whom(&one.entity()))))
     }
+}
+
+/// Returns what a text declares, and the text as a tree.
+fn parse_document(text: &str) -> Result<(Declared, Value)> {
+    let written: Value = yaml_serde::from_str(text)?;
+    let mut merged = written.clone();
+    merge(&mut merged)?;
+    // Read the text itself where possible, because only then does an error have a line number.
+    let declared: Declared =
+        if merged == written { yaml_serde::from_str(text)? } else { yaml_serde::from_value(merged.clone())? };
+    Ok((declared, merged))
+}
+
+/// Resolves YAML's merge keys (`<<`), the innermost first: `apply_merge` alone leaves those of a merged mapping.
+fn merge(value: &mut Value) -> Result<(), yaml_serde::Error> {
+    match value {
+        Value::Mapping(mapping) => mapping.values_mut().try_for_each(merge)?,
+        Value::Sequence(items) => items.iter_mut().try_for_each(merge)?,
+        _ => {}
+    }
+    value.apply_merge()
 }
 
 impl Settings {
@@ -260,5 +280,25 @@ impl Rule {
             self.operations.iter().map(acl).collect()
         };
         parse().map_err(|error| anyhow!("the ACL of {} for {}: {error}", self.user, self.resource))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::parse_document;
+
+    #[test]
+    fn merge_keys_are_followed_through_several_mappings() {
+        let text = "
+topics:
+  - {name: a, config: &usual {retention.ms: 1, segment.ms: 2}}
+  - &b {name: b, partitions: 3, config: {<<: *usual, retention.ms: 4}}
+  - &c {<<: *b, name: c}
+  - {<<: *c, name: d}
+";
+        let last = parse_document(text).unwrap().0.topics.pop().unwrap();
+        assert_eq!((last.name.as_str(), last.partitions), ("d", Some(3)));
+        let expected = [("retention.ms", "4"), ("segment.ms", "2")];
+        assert_eq!(last.config.pairs("d").unwrap(), expected.map(|(key, value)| (key.to_owned(), value.to_owned())));
     }
 }

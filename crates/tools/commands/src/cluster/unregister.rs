@@ -46,8 +46,10 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
 }
 
 fn unregister_controller(client: &mut Client, id: NodeId) -> Result<()> {
-    if quorum::describe(client)?.voters.iter().any(|voter| voter.id == id) {
-        bail!("controller {id} is a voter: `chronik cluster remove-voter {id}`, then stop it");
+    let quorum = quorum::describe(client)?;
+    if quorum.voters.iter().any(|voter| voter.id == id) {
+        let advice = quorum.advise(&format!("`chronik cluster remove-voter {id}`, then stop it"));
+        bail!("controller {id} is a voter: {advice}");
     }
     client.retry(|client| {
         let answer = client.call_any(0, |_| UnregisterControllerRequest { controller_id: id })?;

@@ -4,7 +4,7 @@
 //! that the quorum reports for the node.
 
 use anyhow::{Context, Result, bail};
-use chronik_admin::quorum::{Member, describe};
+use chronik_admin::quorum::{MAKE_DYNAMIC, Member, describe};
 use chronik_admin::{Address, Client, Error};
 use chronik_types::{ErrorCode, Name, NodeId, uuid_from_text, uuid_to_text};
 use chronik_wire::messages::add_raft_voter_request::Listener;
@@ -103,7 +103,12 @@ pub fn remove(arguments: &Remove, printer: &mut Printer) -> Result<()> {
 
 /// Removes the voter with this id and directory.
 pub fn remove_voter(client: &mut Client, id: NodeId, directory: Uuid) -> Result<(), Error> {
-    change(client, &format!("remove voter {id}"), ErrorCode::VoterNotFound, |client| {
+    let subject = format!("remove voter {id}");
+    if directory.is_nil() {
+        // A controller would refuse the missing directory id, and not name the cause.
+        return Error::check(subject, ErrorCode::UnsupportedVersion, Some(MAKE_DYNAMIC));
+    }
+    change(client, &subject, ErrorCode::VoterNotFound, |client| {
         let response = client.call_any(VERSION_MAX, |_| RemoveRaftVoterRequest {
             cluster_id: None,
             voter_id: id,
@@ -129,7 +134,8 @@ fn change(
         if is_repeated && code == made {
             return Ok(());
         }
-        Error::check(subject, code, message.as_deref())
+        let message = if code == ErrorCode::UnsupportedVersion { Some(MAKE_DYNAMIC) } else { message.as_deref() };
+        Error::check(subject, code, message)
     })
 }
 

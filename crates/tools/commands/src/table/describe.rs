@@ -37,7 +37,8 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     let mut client = connect.client();
     let table = Table::named(&mut client, &arguments.name)?;
     let name = &table.status.name;
-    let catalog = Catalog::of(&mut client, &table, connect.protocol());
+    let catalog = Catalog::of(&mut client, &table, connect.protocol())
+        .map(|catalog| catalog.trusting(connect.options().security.as_ref()));
     if let Some(reader) = arguments.reader {
         let lines = reader.lines(&catalog?, name);
         printer.document(&lines)?;
