@@ -5,7 +5,6 @@ use std::time::Duration;
 use chronik_types::NodeId;
 
 use super::{Client, Error};
-use crate::text::counted;
 use crate::{note, platform};
 
 /// How long to wait for a broker that is down to be fenced, after which other brokers do its work.
@@ -49,8 +48,8 @@ impl Client {
         let missing = topics.iter().flat_map(|one| &one.partitions).filter(|one| one.leader.is_none()).count();
         if missing > 0 {
             note!(
-                "the {items} in {} of {topic} are unknown, for lack of a leader; see `chronik cluster status`",
-                counted(missing, "partition")
+                "some {items} may be unknown: {topic} lacks a leader for {missing} of its partitions; see \
+                 `chronik cluster status`"
             );
         }
     }
