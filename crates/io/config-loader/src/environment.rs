@@ -9,6 +9,7 @@ use std::fs;
 
 use anyhow::{Context, Result};
 use chronik_config::{Scope, find};
+use chronik_types::encoding;
 
 /// Variables that are not config keys.
 const OTHERS: &[&str] = &["KAFKA_HEAP_OPTS", "KAFKA_OPTS", "KAFKA_VERSION", "KAFKA_HOME", "KAFKA_DEBUG"];
@@ -65,8 +66,9 @@ pub(crate) fn setting(variable: &str, value: &str) -> Result<Option<(String, Str
     let value = match file {
         Use::Place => path,
         Use::Content => {
-            let content = fs::read_to_string(&path).with_context(|| format!("{variable}: read {path}"))?;
-            content.trim_end().to_owned()
+            let action = || format!("{variable}: read {path}");
+            let bytes = fs::read(&path).with_context(action)?;
+            encoding::utf_8(&bytes).with_context(action)?.trim_end().to_owned()
         }
     };
     Ok(Some(((*key).to_owned(), value)))

@@ -4,6 +4,7 @@
 
 pub mod acl;
 pub mod codec;
+pub mod encoding;
 mod error_code;
 mod ids;
 pub mod java;

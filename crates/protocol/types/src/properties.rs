@@ -7,6 +7,8 @@
 use std::borrow::Cow;
 use std::fmt::{self, Write};
 
+use crate::encoding;
+
 /// One setting and its line number.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
@@ -36,13 +38,13 @@ impl fmt::Display for Malformed {
 /// once. Each byte is a character of ISO 8859-1, and a leading UTF-8 byte order mark is skipped.
 ///
 /// # Errors
-/// As [`parse`]; or the file is valid UTF-8 and a setting has a character beyond ASCII. Its author may then mean that
-/// character, or rely on the several characters that Java reads. The error quotes only the first such character,
-/// because the value may be a password.
+/// As [`parse`]; or the file is in UTF-16; or it is valid UTF-8 and a setting has a character beyond ASCII. Its author
+/// may then mean that character, or rely on the several characters that Java reads. The error quotes only the first
+/// such character, because the value may be a password.
 pub fn parse_file(bytes: &[u8]) -> Result<Vec<Entry>, Malformed> {
+    let bytes = encoding::without_mark(bytes).map_err(|error| Malformed { line: 1, reason: error.to_string() })?;
     let is_utf_8 = std::str::from_utf8(bytes).is_ok();
     let text = decode(bytes);
-    let mark = if is_utf_8 { "\u{feff}" } else { "\u{ef}\u{bb}\u{bf}" };
     let read = |(line, content): (usize, String)| {
         let entry = entry(line, &content)?;
         match content.chars().find(|letter| is_utf_8 && !letter.is_ascii()) {
@@ -50,7 +52,7 @@ pub fn parse_file(bytes: &[u8]) -> Result<Vec<Entry>, Malformed> {
             None => Ok(entry),
         }
     };
-    logical_lines(text.strip_prefix(mark).unwrap_or(&text)).into_iter().map(read).collect()
+    logical_lines(&text).into_iter().map(read).collect()
 }
 
 fn ambiguous(entry: &Entry, letter: char) -> Malformed {
@@ -274,6 +276,7 @@ x=1";
         expect![[r"line 2: password is ambiguous: it has a character beyond ASCII, which Java reads as ISO 8859-1 and not as UTF-8. Write \u00c2\u00a7 for what Kafka and Java clients read there, or \u00a7 for the character that an editor shows, and likewise for any further one"]]
             .assert_eq(&parse_file("a=1\npassword=tea\\\n  §42".as_bytes()).unwrap_err().to_string());
         assert!(parse_file("é=1".as_bytes()).is_err());
+        assert!(parse_file(b"a\0=\x001\0").unwrap_err().reason.contains("UTF-16"));
     }
 
     #[test]

@@ -38,7 +38,8 @@ pub(super) fn read(bytes: &[u8], password: Option<&str>) -> Result<Store, StoreE
         }
     }
     if key.is_none() && certificates.is_empty() {
-        return Err(StoreError::Unknown);
+        let is_utf_16 = chronik_types::encoding::without_mark(bytes).is_err();
+        return Err(if is_utf_16 { StoreError::Utf16 } else { StoreError::Unknown });
     }
     let entry = key.map(|key| Entry { alias: String::new(), key, chain: certificates.clone() });
     Ok(Store { entries: entry.into_iter().collect(), trusted: certificates })

@@ -7,6 +7,7 @@ use std::fs;
 use std::path::{Component, Path};
 
 use anyhow::{Context, Result, bail, ensure};
+use chronik_types::encoding;
 
 use crate::stores;
 
@@ -46,7 +47,8 @@ impl Folder<'_> {
             );
             let path = self.path(name)?;
             ensure!(fs::metadata(&path)?.len() <= SECRET_BYTES_MAX, "{path} is larger than 1 MiB");
-            let secret = fs::read_to_string(&path).with_context(|| format!("read {path}"))?;
+            let bytes = fs::read(&path).with_context(|| format!("read {path}"))?;
+            let secret = encoding::utf_8(&bytes).with_context(|| format!("read {path}"))?;
             resolved.extend([before, secret.trim_end_matches(['\n', '\r'])]);
             text = after;
         }

@@ -3,6 +3,8 @@
 //! They form one executable, so that the libraries are linked once.
 #![allow(clippy::unwrap_used, unreachable_pub, reason = "tests and their support modules")]
 
+mod advice;
+mod advised;
 mod apply;
 mod backup;
 mod balance;
@@ -11,11 +13,13 @@ mod commands;
 mod console;
 mod dev;
 mod dev_cluster;
+mod dry_runs;
 mod history;
 mod mistakes;
 mod node;
 mod offsets;
 mod queues;
+mod rights;
 mod salvage;
 mod samples;
 mod schedules;
@@ -23,4 +27,5 @@ mod security;
 // Needs `/proc` and GNU's `env`.
 #[cfg(target_os = "linux")]
 mod surroundings;
+mod text_files;
 mod voters;

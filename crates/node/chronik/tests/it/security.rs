@@ -9,18 +9,18 @@ use std::process::Output;
 use crate::node::{Node, chronik, data_dir, wait_until};
 use serde_json::Value;
 
-const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../cluster/security/tests/fixtures");
+pub const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../cluster/security/tests/fixtures");
 const PLAIN_USERS: &str =
     "org.apache.kafka.common.security.plain.PlainLoginModule required user_bob=\"bobs\";";
 
 /// A node with a PLAINTEXT, a SASL_SSL and an SSL listener, and a directory for client properties files.
-struct Secured {
-    node: Node,
-    dir: tempfile::TempDir,
+pub struct Secured {
+    pub node: Node,
+    pub dir: tempfile::TempDir,
 }
 
 impl Secured {
-    fn start(settings: &[&str]) -> Secured {
+    pub fn start(settings: &[&str]) -> Secured {
         let (dir, data) = data_dir();
         let store = format!("ssl.keystore.location={FIXTURES}/keytool.p12");
         let trust = format!("ssl.truststore.location={FIXTURES}/trust.jks");
@@ -48,7 +48,7 @@ impl Secured {
         path
     }
 
-    fn login(&self, mechanism: &str, user: &str, password: &str) -> PathBuf {
+    pub fn login(&self, mechanism: &str, user: &str, password: &str) -> PathBuf {
         let jaas =
             format!("sasl.jaas.config=x.LoginModule required username=\"{user}\" password=\"{password}\";");
         let lines = format!("security.protocol=SASL_SSL\nsasl.mechanism={mechanism}\n{jaas}\n");
@@ -56,14 +56,14 @@ impl Secured {
     }
 
     /// Runs a command through the named listener.
-    fn run(&self, listener: &str, config: &Path, arguments: &[&str], input: &str) -> Output {
+    pub fn run(&self, listener: &str, config: &Path, arguments: &[&str], input: &str) -> Output {
         let address = self.node.listener(listener);
         let connect = ["--bootstrap-server", &address, "--command-config", config.to_str().unwrap()];
         chronik(&[arguments, &connect, &["--timeout", "10"]].concat(), input)
     }
 }
 
-fn text(output: &Output) -> String {
+pub fn text(output: &Output) -> String {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout.clone()).unwrap()
 }

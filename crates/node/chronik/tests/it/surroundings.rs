@@ -233,6 +233,11 @@ fn every_command_reports_a_lost_quorum() {
     let printed = text(&described.stderr);
     assert!(shown.contains("\n0 ") && shown.contains("\n1 "), "{shown}{printed}");
     assert!(printed.contains("no offsets of the partitions that node "), "{printed}");
+    for [noun, verb] in [["group", "list"], ["transaction", "list"], ["cluster", "tasks"]] {
+        let listed = chronik(&[noun, verb, "--timeout", "1", "-b", &address], "");
+        let printed = text(&listed.stderr);
+        assert!(listed.status.success() && printed.contains(" are unknown: "), "{noun} {verb}: {printed}");
+    }
     let refused = chronik(&["topic", "create", "more", "--timeout", "1", "-b", &address], "");
     assert!(text(&refused.stderr).contains("waits for a controller"), "{}", text(&refused.stderr));
     // The node stops without waiting, since there is no node to hand over to.

@@ -1,20 +1,20 @@
 //! Reads a password from a file.
 
-use std::io::Read;
 use std::path::Path;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
+use chronik_admin::text::file;
+use chronik_types::encoding;
 
-/// Returns the first line of a file, or of stdin for `-`.
+/// Returns the first line that is not empty of a file, or of stdin for `-`.
 pub fn read(path: &Path) -> Result<String> {
-    let mut text = String::new();
-    if path == Path::new("-") {
-        std::io::stdin().read_to_string(&mut text).context("read the password from stdin")?;
+    let (name, text) = if path == Path::new("-") {
+        ("stdin".to_owned(), file::decode("the password from stdin", std::io::stdin())?)
     } else {
-        text = std::fs::read_to_string(path).with_context(|| format!("read {}", path.display()))?;
-    }
-    match text.lines().next() {
-        Some(password) if !password.is_empty() => Ok(password.to_owned()),
-        _ => bail!("{}: there is no password on its first line", path.display()),
-    }
+        (path.display().to_string(), file::read(path)?)
+    };
+    // UTF-16 without a mark is valid UTF-8, and would become a password that nobody can type.
+    encoding::without_mark(text.as_bytes()).with_context(|| format!("read {name}"))?;
+    let password = text.split(['\r', '\n']).find(|line| !line.is_empty());
+    password.map(str::to_owned).with_context(|| format!("{name}: there is no password on its first line"))
 }
