@@ -88,7 +88,9 @@ pub fn read(url: &str, query: &Query<'_>) -> Result<Bytes> {
         let path = Path::new(path.strip_prefix("//").unwrap_or(path));
         let action = || format!("read {}", path.display());
         let bytes = std::fs::read(path).with_context(action)?;
-        return Ok(Bytes::copy_from_slice(chronik_types::encoding::without_mark(&bytes).with_context(action)?));
+        return Ok(Bytes::copy_from_slice(
+            chronik_types::encoding::without_mark(&bytes).with_context(action)?,
+        ));
     }
     block_on(send(request(url, query)?)).with_context(|| url.to_owned())
 }

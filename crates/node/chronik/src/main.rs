@@ -9,6 +9,8 @@
 #![allow(unreachable_pub, reason = "in a binary, `pub` means: for the other modules")]
 
 mod adopt;
+#[cfg(test)]
+mod advice;
 mod cli;
 mod dev;
 mod examples;

@@ -28,7 +28,11 @@ impl std::error::Error for Unreadable {}
 /// The file has a mark of UTF-16, or two Latin characters in a row as UTF-16 writes them.
 pub fn without_mark(bytes: &[u8]) -> Result<&[u8], Unreadable> {
     let is_marked = matches!(bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
-    if is_marked || bytes.windows(4).any(|four| matches!(four, [1..=0xff, 0, 1..=0xff, 0] | [0, 1..=0xff, 0, 1..=0xff])) {
+    if is_marked
+        || bytes
+            .windows(4)
+            .any(|four| matches!(four, [1..=0xff, 0, 1..=0xff, 0] | [0, 1..=0xff, 0, 1..=0xff]))
+    {
         return Err(Unreadable::Utf16);
     }
     Ok(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes))

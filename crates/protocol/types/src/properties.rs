@@ -42,7 +42,8 @@ impl fmt::Display for Malformed {
 /// may then mean that character, or rely on the several characters that Java reads. The error quotes only the first
 /// such character, because the value may be a password.
 pub fn parse_file(bytes: &[u8]) -> Result<Vec<Entry>, Malformed> {
-    let bytes = encoding::without_mark(bytes).map_err(|error| Malformed { line: 1, reason: error.to_string() })?;
+    let bytes =
+        encoding::without_mark(bytes).map_err(|error| Malformed { line: 1, reason: error.to_string() })?;
     let is_utf_8 = std::str::from_utf8(bytes).is_ok();
     let text = decode(bytes);
     let read = |(line, content): (usize, String)| {

@@ -214,7 +214,9 @@ fn view_of<'a>(rows: &'a [Row<'a>]) -> View<'a, Row<'a>> {
         .json("bytesPerSecond", |row| row.bytes_per_second)
         .json("readsPerSecond", |row| row.reads_per_second)
         .column("Records/s", Cell::Count, |row| row.records_per_second.map(whole))
-        .column("Written", Cell::Bytes, |row| row.bytes_per_second.map(|rate| format!("{}/s", size(rate as u64))))
+        .column("Written", Cell::Bytes, |row| {
+            row.bytes_per_second.map(|rate| format!("{}/s", size(rate as u64)))
+        })
         .column("Read/s", Cell::Count, |row| row.reads_per_second.map(whole))
         .field("maxLag", "Max lag", Cell::Count, |row| row.lag)
         .field("bytes", "Size", Cell::Bytes, |row| row.bytes)
@@ -255,7 +257,9 @@ mod tests {
 
     #[test]
     fn a_leader_that_answers_again_adds_no_records() {
-        let ends = |all: &[i64]| -> Ends { (0..).zip(all).map(|(index, end)| (("a".to_owned(), index), *end)).collect() };
+        let ends = |all: &[i64]| -> Ends {
+            (0..).zip(all).map(|(index, end)| (("a".to_owned(), index), *end)).collect()
+        };
         let (before, now) = (ends(&[10]), ends(&[13, 9000]));
         assert_eq!(written(&topic(&[Some(1), Some(2)]), &before, &now), None);
         assert_eq!(written(&topic(&[Some(1), None]), &before, &now), Some(3));

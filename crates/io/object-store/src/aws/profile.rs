@@ -67,12 +67,13 @@ impl Profile {
 
 impl File {
     fn read(path: PathBuf, kind: EnvConfigFileKind, name: &str) -> Result<File> {
-        let text =
-            if path.is_file() {
- let (_, bytes) = read_credentials(&path)?;
- let text = chronik_types::encoding::utf_8(&bytes);
- text.map_err(|error| anyhow::anyhow!("read {}: {error}", path.display()))?.to_owned()
-} else { String::new() };
+        let text = if path.is_file() {
+            let (_, bytes) = read_credentials(&path)?;
+            let text = chronik_types::encoding::utf_8(&bytes);
+            text.map_err(|error| anyhow::anyhow!("read {}: {error}", path.display()))?.to_owned()
+        } else {
+            String::new()
+        };
         let contents = EnvConfigFiles::builder().with_contents(kind, &text).build();
         let settings = profile::load(
             &Fs::from_slice(&[]),

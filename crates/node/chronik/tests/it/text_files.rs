@@ -63,7 +63,10 @@ fn a_file_gives_the_clean_result_or_an_error_that_names_its_encoding() {
             let output = run(path, way);
             if way.starts_with(refused) {
                 let error = String::from_utf8_lossy(&output.stderr);
-                assert!(!output.status.success() && error.contains("UTF-16") && error.contains(path), "{path}: {error}");
+                assert!(
+                    !output.status.success() && error.contains("UTF-16") && error.contains(path),
+                    "{path}: {error}"
+                );
             } else {
                 let printed = text(&output);
                 assert_eq!(expected.get_or_insert_with(|| printed.clone()).as_str(), printed, "{path}");

@@ -296,7 +296,8 @@ pub fn quorum(quorum: &Quorum) -> Vec<Finding> {
     for voter in quorum.voters.iter().filter(|voter| quorum.now() - voter.last_caught_up > BEHIND_MS) {
         let remedy = if quorum.is_static() {
             // The upgrade to a dynamic quorum needs every voter, so it is no way out.
-            "start it; a static quorum cannot lose a voter, so a replacement needs the same id and address".to_owned()
+            "start it; a static quorum cannot lose a voter, so a replacement needs the same id and address"
+                .to_owned()
         } else {
             format!("start it; if it is gone for good, `chronik cluster remove-voter {}`", voter.id)
         };
@@ -311,7 +312,11 @@ pub fn quorum(quorum: &Quorum) -> Vec<Finding> {
         findings.push(Finding::warning("quorum", text, remedy));
     } else if count == 1 && !quorum.observers.is_empty() {
         let text = "there is only one voter: while it is down, topics, ACLs and leaders cannot change";
-        findings.push(Finding::warning("quorum", text, quorum.advise("use 3 voters: `chronik cluster add-voter`")));
+        findings.push(Finding::warning(
+            "quorum",
+            text,
+            quorum.advise("use 3 voters: `chronik cluster add-voter`"),
+        ));
     }
     if findings.is_empty() {
         findings

@@ -23,7 +23,9 @@ impl Client {
             for node in self.retry(Client::brokers)? {
                 match self.reach(node) {
                     Ok(()) => reached.push(node),
-                    Err(error) if error.is_retriable() || error.is_outcome_unknown() => missed.push((node, error)),
+                    Err(error) if error.is_retriable() || error.is_outcome_unknown() => {
+                        missed.push((node, error))
+                    }
                     Err(error) => return Err(error),
                 }
             }
@@ -45,7 +47,8 @@ impl Client {
     pub fn note_missing_coordinators(&mut self, topic: &str, items: &str) {
         // Ignore errors: the list is still worth showing.
         let topics = self.metadata(Some(&[topic]), false).map(|found| found.topics).unwrap_or_default();
-        let missing = topics.iter().flat_map(|one| &one.partitions).filter(|one| one.leader.is_none()).count();
+        let missing =
+            topics.iter().flat_map(|one| &one.partitions).filter(|one| one.leader.is_none()).count();
         if missing > 0 {
             note!(
                 "some {items} may be unknown: {topic} lacks a leader for {missing} of its partitions; see \

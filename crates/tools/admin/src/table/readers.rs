@@ -81,7 +81,8 @@ impl Catalog {
 
     /// Makes readers of the built-in catalog trust the CA that `security` trusts for the registry's port.
     pub fn trusting(self, security: Option<&Security>) -> Catalog {
-        let Some(security) = security.filter(|_| self.files.is_some() && self.url.starts_with("https:")) else {
+        let Some(security) = security.filter(|_| self.files.is_some() && self.url.starts_with("https:"))
+        else {
             return self;
         };
         let settings = security.registry_settings();

@@ -32,7 +32,8 @@ fn parse(text: &str) -> Option<Millis> {
     let offset = pieces.to_numeric_offset();
     // jiff also reads `20260301`, which may be meant as a number. A zone's name alone would need a database of zones.
     let has_hyphens = text.as_bytes().get(4) == Some(&b'-');
-    let is_zone_clear = if offset.is_some() { without_z.is_none() } else { pieces.time_zone_annotation().is_none() };
+    let is_zone_clear =
+        if offset.is_some() { without_z.is_none() } else { pieces.time_zone_annotation().is_none() };
     if !has_hyphens || !is_zone_clear {
         return None;
     }
@@ -56,7 +57,10 @@ pub fn moment(text: &str) -> Result<Millis, String> {
         Some(platform::now().0 - i64::try_from(back.as_millis()).ok()?)
     };
     let found = since_epoch().or_else(ago).map(Millis).or_else(|| parse(text));
-    found.ok_or_else(|| "write it as 2026-03-01T12:00 (UTC), 2026-03-01T14:00+02:00, -1h (an hour ago) or @MILLISECONDS".to_owned())
+    found.ok_or_else(|| {
+        "write it as 2026-03-01T12:00 (UTC), 2026-03-01T14:00+02:00, -1h (an hour ago) or @MILLISECONDS"
+            .to_owned()
+    })
 }
 
 /// Parses a duration: `500ms`, `30s`, `1h30m`, `7d`, or ISO 8601 as in Kafka's tools (`P7D`). A number without a unit

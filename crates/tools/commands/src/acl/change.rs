@@ -73,7 +73,8 @@ pub fn add(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
         }
     }
     if let Some(present) = present {
-        let new: Vec<String> = acls.iter().filter(|acl| !present.contains(acl)).map(ToString::to_string).collect();
+        let new: Vec<String> =
+            acls.iter().filter(|acl| !present.contains(acl)).map(ToString::to_string).collect();
         printer.document(&json!({ "added": [], "wouldAdd": new }))?;
         return printer.line(NOTHING_CHANGED);
     }

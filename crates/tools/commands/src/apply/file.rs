@@ -301,6 +301,9 @@ topics:
         let last = parse_document(text).unwrap().0.topics.pop().unwrap();
         assert_eq!((last.name.as_str(), last.partitions), ("d", Some(3)));
         let expected = [("retention.ms", "4"), ("segment.ms", "2")];
-        assert_eq!(last.config.pairs("d").unwrap(), expected.map(|(key, value)| (key.to_owned(), value.to_owned())));
+        assert_eq!(
+            last.config.pairs("d").unwrap(),
+            expected.map(|(key, value)| (key.to_owned(), value.to_owned()))
+        );
     }
 }

@@ -134,7 +134,8 @@ fn change(
         if is_repeated && code == made {
             return Ok(());
         }
-        let message = if code == ErrorCode::UnsupportedVersion { Some(MAKE_DYNAMIC) } else { message.as_deref() };
+        let message =
+            if code == ErrorCode::UnsupportedVersion { Some(MAKE_DYNAMIC) } else { message.as_deref() };
         Error::check(subject, code, message)
     })
 }
