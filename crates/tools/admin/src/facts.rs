@@ -182,6 +182,16 @@ impl Facts {
     }
 }
 
+/// Returns what to say of an empty list of `items`: `none` if the user may see everything. A broker leaves out what the
+/// user may not see, without an error.
+pub fn if_empty(client: &mut Client, items: &str, none: &str) -> String {
+    if brokers(client).is_ok_and(|cluster| cluster.is_all_allowed) {
+        none.to_owned()
+    } else {
+        format!("no {items} that you may see; there may be others")
+    }
+}
+
 /// The notice shown when ACLs may hide topics.
 const HIDDEN_TOPICS: &str = "Only topics that you may describe are shown; there may be more.";
 

@@ -35,5 +35,6 @@ fn a_reader_gets_what_can_be_known_and_null_for_the_rest() {
 
     for line in ["group list", "transaction list", "schedule list", "table list"] {
         assert_eq!(json(line), Value::Array(Vec::new()), "{line}");
+        assert!(text(&run(line)).contains("there may be others"), "{line}");
     }
 }

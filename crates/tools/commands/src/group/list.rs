@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 
 use anyhow::Result;
+use chronik_admin::facts;
 use chronik_admin::group::{self, Listed, Total};
 use chronik_admin::view::{Cell, View};
 
@@ -41,5 +42,5 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
         .column("Lag", Cell::Count, |listed| total(listed)?.lag_text())
         .json("partitionsWithoutCommit", |listed| Some(total(listed)?.without_commit))
         .field("coordinator", "Coordinator", Cell::Broker, |listed| listed.coordinator.0);
-    printer.list(&view, "no groups")
+    printer.list(&view, &facts::if_empty(&mut client, "groups", "no groups"))
 }

@@ -4,7 +4,7 @@ use anyhow::Result;
 use chronik_admin::schedule::{LISTED_MAX, NEVER, Schedule, Scheduled, TARGET_KEY};
 use chronik_admin::text::time;
 use chronik_admin::view::schedules as view;
-use chronik_admin::{Client, Error, health};
+use chronik_admin::{Client, Error, facts, health};
 use chronik_types::Millis;
 use serde_json::json;
 
@@ -40,10 +40,11 @@ pub struct Arguments {
 }
 
 pub fn list(_: &All, connect: &Connect, printer: &mut Printer) -> Result<()> {
-    let all = Schedule::all(&mut connect.client())?;
+    let mut client = connect.client();
+    let all = Schedule::all(&mut client)?;
     let if_empty =
         format!("no schedules; create one with `chronik topic create NAME --config {TARGET_KEY}=TOPIC`");
-    printer.list(&view::schedules(&all), &if_empty)
+    printer.list(&view::schedules(&all), &facts::if_empty(&mut client, "schedules", &if_empty))
 }
 
 pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {

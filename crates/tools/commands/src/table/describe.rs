@@ -1,10 +1,10 @@
 //! `chronik table list` and `describe`.
 
 use anyhow::Result;
-use chronik_admin::health;
 use chronik_admin::table::{Catalog, MODE_KEY, Preview, Reader, Table};
 use chronik_admin::text::{counted, format_error};
 use chronik_admin::view::tables as view;
+use chronik_admin::{facts, health};
 use serde_json::{Value, json};
 
 use crate::Printer;
@@ -27,10 +27,11 @@ pub struct Arguments {
 }
 
 pub fn list(_: &All, connect: &Connect, printer: &mut Printer) -> Result<()> {
-    let all = Table::all(&mut connect.client())?;
+    let mut client = connect.client();
+    let all = Table::all(&mut client)?;
     let if_empty =
         format!("no tables; give a topic one with `chronik topic alter TOPIC --set {MODE_KEY}=append`");
-    printer.list(&view::tables(&all), &if_empty)
+    printer.list(&view::tables(&all), &facts::if_empty(&mut client, "tables", &if_empty))
 }
 
 pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {

@@ -7,7 +7,7 @@ mod why;
 use anyhow::Result;
 use chronik_admin::text::time;
 use chronik_admin::transactions::{self, ONGOING, TransactionState, partitions};
-use chronik_admin::view;
+use chronik_admin::{facts, view};
 use chronik_types::Millis;
 use serde_json::json;
 
@@ -46,7 +46,10 @@ fn list(arguments: &Filter, connect: &Connect, printer: &mut Printer) -> Result<
     let mut all = client.retry(|client| transactions::list_at(client, &brokers))?;
     client.note_missing_coordinators("__transaction_state", "transactions");
     all.retain(|listed| !arguments.open || listed.state == ONGOING);
-    printer.list(&view::cluster::transactions(&all), "no transactions")
+    printer.list(
+        &view::cluster::transactions(&all),
+        &facts::if_empty(&mut client, "transactions", "no transactions"),
+    )
 }
 
 /// Returns the formatted start time of the open transaction, if there is one.
