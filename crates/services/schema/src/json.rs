@@ -78,13 +78,15 @@ impl Json {
     /// # Errors
     /// As [`Json::parse`], except for what `leniency` allows.
     pub fn parse_with(text: &str, leniency: Leniency) -> Result<Json, SyntaxError> {
-        let mut parser = Parser { text, leniency, ..Parser::default() };
-        let value = parser.value(0)?;
-        parser.leniency.comments = false;
-        if !leniency.trailing_text && parser.peek()?.is_some() {
-            return Err(parser.error("unexpected text after the value"));
-        }
-        Ok(value)
+        Parser { text, leniency, ..Parser::default() }.document()
+    }
+
+    /// Parses a value that is to be stored.
+    ///
+    /// # Errors
+    /// As [`Json::parse`], and for half a surrogate pair, which that function replaces with `?`.
+    pub fn parse_exact(text: &str) -> Result<Json, SyntaxError> {
+        Parser { text, is_exact: true, ..Parser::default() }.document()
     }
 
     /// Parses the value at the start of `text`, and returns it with what follows it.
@@ -135,7 +137,7 @@ impl Json {
     /// Like [`Json::as_i64`], but also for `1.0` and `1e3`.
     pub fn as_whole(&self) -> Option<i64> {
         let Json::Number(text) = self else { return None };
-        text.parse().ok().or_else(|| crate::json_schema::whole(text))
+        text.parse().ok().or_else(|| crate::number::whole(text))
     }
 
     pub fn as_f64(&self) -> Option<f64> {
@@ -302,6 +304,8 @@ struct Parser<'a> {
     /// The next byte. Outside of strings, it is at a character boundary.
     at: usize,
     leniency: Leniency,
+    /// Whether half a surrogate pair is an error.
+    is_exact: bool,
     values: usize,
     /// The members of the objects that are open, and the current string if it has escapes. Collecting them here lets
     /// each value be allocated once, at its size.
@@ -310,6 +314,15 @@ struct Parser<'a> {
 }
 
 impl<'a> Parser<'a> {
+    fn document(mut self) -> Result<Json, SyntaxError> {
+        let value = self.value(0)?;
+        self.leniency.comments = false;
+        if !self.leniency.trailing_text && self.peek()?.is_some() {
+            return Err(self.error("unexpected text after the value"));
+        }
+        Ok(value)
+    }
+
     fn rest(&self) -> &'a str {
         &self.text[self.at..]
     }
@@ -494,7 +507,10 @@ impl<'a> Parser<'a> {
             }
             _ => first,
         };
-        Ok(char::from_u32(code).unwrap_or('?'))
+        match char::from_u32(code) {
+            None if self.is_exact => Err(self.error("the other half of a surrogate pair is missing")),
+            letter => Ok(letter.unwrap_or('?')),
+        }
     }
 }
 
@@ -523,6 +539,10 @@ mod tests {
         let error = |text: &str| Json::parse(text).unwrap_err().to_string();
         assert_eq!(error("{\n  \"a\": 1,\n}"), "expected a name in double quotes at line 3, column 1");
         assert_eq!(error("[1,]"), "expected a JSON value at line 1, column 4");
+        assert_eq!(
+            Json::parse_exact(r#""\ud83d""#).unwrap_err().to_string(),
+            "the other half of a surrogate pair is missing at line 1, column 8"
+        );
         assert_eq!(error("01"), "unexpected text after the value at line 1, column 2");
         assert_eq!(error(&"[".repeat(100_000)), "nested more than 200 levels deep at line 1, column 201");
     }

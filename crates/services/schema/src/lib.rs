@@ -12,8 +12,12 @@ pub mod columns;
 mod findings;
 pub mod json;
 mod json_schema;
+mod number;
 mod protobuf;
+#[cfg(test)]
+mod round_trips;
 mod schema;
+mod time;
 mod unit;
 mod verdict;
 

@@ -432,7 +432,10 @@ impl Schema {
     /// # Errors
     /// The value does not match the schema.
     pub fn encode(&self, message: &[u32], value: &Json, out: &mut Vec<u8>) -> Result<(), InvalidPayload> {
-        self.encode_with(message, value, UnknownMembers::Refuse, out)
+        match &self.0 {
+            Parsed::Avro(schema) => schema.encode(value, Notation::Plain, UnknownMembers::Refuse, out),
+            _ => self.encode_with(message, value, UnknownMembers::Refuse, out),
+        }
     }
 
     /// Returns the payloads that [`Schema::decode_as`] may show as `value`.
@@ -444,7 +447,8 @@ impl Schema {
         self.encode(&[], value, &mut payload).map_or(Payloads::None, |()| Payloads::One(payload))
     }
 
-    /// Like [`Schema::encode`]. `unknown` applies to Avro.
+    /// Like [`Schema::encode`], for programs that send [`Notation::Standard`]: letters in an Avro decimal are its bytes.
+    /// `unknown` applies to Avro.
     ///
     /// # Errors
     /// The value does not match the schema.
@@ -456,7 +460,7 @@ impl Schema {
         out: &mut Vec<u8>,
     ) -> Result<(), InvalidPayload> {
         match &self.0 {
-            Parsed::Avro(schema) => schema.encode(value, unknown, out),
+            Parsed::Avro(schema) => schema.encode(value, Notation::Standard, unknown, out),
             Parsed::Json(schema) => schema.encode(value, out),
             Parsed::Protobuf(schema) => schema.encode(message, value, out),
         }

@@ -2,16 +2,17 @@
 //!
 //! A union's value other than null is an object with the name of its branch as the only key. Bytes are a string
 //! of the characters U+0000 to U+00FF. A float is printed as the double of the same value. Logical types
-//! are not applied. [`Notation::Plain`] instead unwraps unambiguous unions, prints floats as floats, and applies
-//! logical types.
+//! are not applied, but a decimal's bytes never look like text (see `packed`). [`Notation::Plain`] instead unwraps
+//! unambiguous unions, prints floats as floats, and applies logical types.
 
 use std::fmt::LowerExp;
 
 use super::Schema;
 use super::binary::{Fault, Input};
-use super::encode::has_json_type_of;
+use super::encode::{has_json_type_of, has_other_form_of};
 use super::logical::Logical;
 use super::number;
+use super::packed;
 use super::types::{Budget, Kind, Record, TypeId, Types};
 use crate::json::{DEPTH_MAX, Members};
 use crate::{InvalidPayload, Json, Notation};
@@ -94,13 +95,14 @@ impl<'a> Decoder<'a> {
     /// Converts a value by its logical type, in the plain notation only. A value that is out of the type's range stays
     /// as it is.
     fn shown(&mut self, id: TypeId, stored: Json) -> Result<Json, Fault> {
-        if self.is_plain
-            && let Some(logical) = Logical::of(&self.types[id])
-        {
+        let Some(logical) = Logical::of(&self.types[id]) else { return Ok(stored) };
+        if self.is_plain {
             self.spend(LOGICAL_BYTES)?;
-            return Ok(logical.show(&stored).unwrap_or(stored));
+            if let Some(shown) = logical.show(&stored) {
+                return Ok(shown);
+            }
         }
-        Ok(stored)
+        Ok(packed::printed(logical, stored))
     }
 
     fn value(&mut self, id: TypeId, depth: usize) -> Result<Json, Fault> {
@@ -139,12 +141,18 @@ impl<'a> Decoder<'a> {
         Ok(Json::from(Members::from([(self.name(self.types[branch].label())?, value)])))
     }
 
-    /// Returns whether `value`, which belongs to the branch `own`, could be mistaken for a value of another branch.
+    /// Returns whether `value`, which belongs to the branch `own`, could be mistaken for a value of another branch,
+    /// or for a value that is wrapped in the name of a branch.
     fn fits_another(&mut self, branches: &[TypeId], own: TypeId, value: &Json) -> Result<bool, Fault> {
         self.spend(8 * branches.len())?;
+        let only_key = value.as_object().filter(|members| members.len() == 1).and_then(Members::first);
+        if let Some((key, _)) = only_key
+            && branches.iter().any(|branch| self.types[*branch].label() == key)
+        {
+            return Ok(true);
+        }
         let mut others = branches.iter().filter(|branch| **branch != own).map(|branch| &self.types[*branch]);
-        Ok(others
-            .any(|other| has_json_type_of(&other.kind, value) || Logical::shown_like(other, value).is_some()))
+        Ok(others.any(|other| has_json_type_of(&other.kind, value) || has_other_form_of(other, value)))
     }
 
     fn record(&mut self, record: &Record, depth: usize) -> Result<Json, Fault> {

@@ -10,9 +10,11 @@ use super::binary::Fault;
 use super::logical::Logical;
 use super::name::clip;
 use super::number;
+use super::packed;
 use super::types::{Budget, Kind, Record, Type, TypeId, Types};
 use crate::json::{DEPTH_MAX, Members};
-use crate::{InvalidPayload, Json, UnknownMembers};
+use crate::number::{is_special, real};
+use crate::{InvalidPayload, Json, Notation, UnknownMembers};
 
 /// The most work for one value. Branches are tried one after the other, and defaults contain defaults.
 const STEPS_MAX: usize = 500_000;
@@ -22,19 +24,26 @@ const MISFIT_BYTES: usize = 512;
 pub(super) fn encode(
     schema: &Schema,
     value: &Json,
+    expected: Notation,
     unknown: UnknownMembers,
     out: &mut Vec<u8>,
 ) -> Result<(), InvalidPayload> {
     if schema.is_bare_bytes() {
-        let stored = stored(&schema.types[schema.root], value)?;
+        let stored = stored(&schema.types[schema.root], value, Some(expected))?;
         if let Some(bytes) = stored.as_ref().unwrap_or(value).as_str().and_then(latin1) {
             out.extend(bytes);
             return Ok(());
         }
     }
     let start = out.len();
-    let mut encoder =
-        Encoder { types: &schema.types, out, budget: Budget::new(STEPS_MAX), unknown, in_default: false };
+    let mut encoder = Encoder {
+        types: &schema.types,
+        out,
+        budget: Budget::new(STEPS_MAX),
+        expected,
+        unknown,
+        in_default: false,
+    };
     encoder.value(schema.root, value, 0).map_err(|fault| {
         out.truncate(start);
         fault.into()
@@ -42,9 +51,16 @@ pub(super) fn encode(
 }
 
 /// Converts a value from the readable form of its logical type, such as a date string, to Avro's JSON encoding. Returns
-/// `None` if it is not in that form.
-fn stored(ty: &Type, value: &Json) -> Result<Option<Json>, Fault> {
-    let Some(logical) = Logical::shown_like(ty, value) else { return Ok(None) };
+/// `None` if it is not in that form. `expected` is `None` for a default, in which a decimal's string is always bytes.
+fn stored(ty: &Type, value: &Json, expected: Option<Notation>) -> Result<Option<Json>, Fault> {
+    let Some(logical) = Logical::shown_like(ty, value) else {
+        return match (&ty.kind, value, expected) {
+            (Kind::Bytes | Kind::Fixed(_), Json::String(text), Some(expected)) => {
+                packed::read(ty, text, expected)
+            }
+            _ => Ok(None),
+        };
+    };
     let misfit = || Fault::new(format!("expected {logical}, found {}", clip(&value.to_string())));
     logical.store(value).map(Some).ok_or_else(misfit)
 }
@@ -57,6 +73,8 @@ struct Encoder<'a> {
     types: &'a Types,
     out: &'a mut Vec<u8>,
     budget: Budget,
+    /// The notation that the sender is likely to use.
+    expected: Notation,
     unknown: UnknownMembers,
     /// Whether a default is being encoded. In a default, a union's value is never wrapped, and belongs to the first
     /// branch that it fits.
@@ -89,7 +107,7 @@ impl Encoder<'_> {
         if depth > 2 * DEPTH_MAX {
             return Err(Fault::new("the value is nested more than 400 levels deep"));
         }
-        let stored = stored(&self.types[id], value)?;
+        let stored = stored(&self.types[id], value, (!self.in_default).then_some(self.expected))?;
         let value = stored.as_ref().unwrap_or(value);
         match (self.types.kind(id), value) {
             (Kind::Union(branches), _) => self.union(id, branches, value, depth + 1),
@@ -109,17 +127,24 @@ impl Encoder<'_> {
     }
 
     fn scalar(&mut self, kind: &Kind, value: &Json) -> Option<()> {
-        let real = match value {
+        let spelled = match value {
             Json::Number(text) => Some(text.as_str()),
-            other => other.as_str().filter(|text| matches!(*text, "NaN" | "Infinity" | "-Infinity")),
+            other => other.as_str().filter(|text| is_special(text)),
         };
         match (kind, value) {
             (Kind::Null, Json::Null) => {}
             (Kind::Boolean, Json::Bool(value)) => self.out.push(u8::from(*value)),
             (Kind::Int, _) => self.long(i32::try_from(value.as_whole()?).ok()?.into()),
             (Kind::Long, _) => self.long(value.as_whole()?),
-            (Kind::Float, _) => self.out.extend(real?.parse::<f32>().ok()?.to_le_bytes()),
-            (Kind::Double, _) => self.out.extend(real?.parse::<f64>().ok()?.to_le_bytes()),
+            // A default is rounded as every reader of the schema rounds it.
+            (Kind::Float, _) if self.in_default => {
+                self.out.extend(spelled?.parse::<f32>().ok()?.to_le_bytes())
+            }
+            (Kind::Double, _) if self.in_default => {
+                self.out.extend(spelled?.parse::<f64>().ok()?.to_le_bytes())
+            }
+            (Kind::Float, _) => self.out.extend(real::<f32>(spelled?)?.to_le_bytes()),
+            (Kind::Double, _) => self.out.extend(real::<f64>(spelled?)?.to_le_bytes()),
             (Kind::String, Json::String(text)) => self.bytes(text.as_bytes()),
             (Kind::Bytes, Json::String(text)) => self.bytes(&latin1(text)?),
             (Kind::Fixed(size), Json::String(text)) => {
@@ -145,6 +170,9 @@ impl Encoder<'_> {
             (Kind::Enum(_), Json::String(_)) => ", which is not one of its symbols".to_owned(),
             (Kind::Int | Kind::Long, Json::Number(text)) if number::is_integer(text) => {
                 " (out of range)".to_owned()
+            }
+            (Kind::Float | Kind::Double, Json::Number(_)) => {
+                ", which it would store as another number: round the value, or use a wider type".to_owned()
             }
             _ => String::new(),
         };
@@ -244,7 +272,7 @@ impl Encoder<'_> {
             if is_real && matches!(types.kind(branch), Kind::Int | Kind::Long) {
                 continue;
             }
-            let is_shown = !is_standard && Logical::shown_like(&types[branch], value).is_some();
+            let is_shown = !is_standard && has_other_form_of(&types[branch], value);
             if !is_shown && !has_json_type_of(types.kind(branch), value) {
                 continue;
             }
@@ -268,6 +296,13 @@ impl Encoder<'_> {
             (None, _) => Err(self.misfit(id, value)),
         }
     }
+}
+
+/// Returns whether `value` looks like a value of `ty` that has another JSON type than usual: the shown form of a logical
+/// type, or a float for which JSON has no number.
+pub(super) fn has_other_form_of(ty: &Type, value: &Json) -> bool {
+    Logical::shown_like(ty, value).is_some()
+        || (matches!(ty.kind, Kind::Float | Kind::Double) && value.as_str().is_some_and(is_special))
 }
 
 /// Returns whether `value` has the JSON type that values of `kind` have in Avro's JSON encoding.

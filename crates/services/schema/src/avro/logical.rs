@@ -6,12 +6,13 @@
 
 use std::fmt;
 
+use jiff::SignedDuration;
 use jiff::civil::{DateTime, datetime};
-use jiff::{SignedDuration, Timestamp};
 
 use super::types::{Kind, Type};
 use super::{decode, encode};
-use crate::Json;
+use crate::number::Decimal;
+use crate::{Json, time};
 
 /// The most digits of a decimal, before and after its point. The work of a conversion grows with their square.
 const DIGITS_MAX: usize = 160;
@@ -91,7 +92,10 @@ impl Logical {
     /// date or a time, and five groups of characters for a UUID.
     pub(super) fn shown_like(ty: &Type, value: &Json) -> Option<Logical> {
         Logical::of(ty).filter(|logical| match logical {
-            Logical::Decimal { .. } | Logical::VariableDecimal => matches!(value, Json::Number(_)),
+            Logical::Decimal { .. } => matches!(value, Json::Number(_)),
+            Logical::VariableDecimal => {
+                matches!(value, Json::Number(_)) || value.as_str().and_then(Decimal::parse).is_some()
+            }
             Logical::Uuid => value.as_str().is_some_and(|text| text.split('-').map(str::len).eq(UUID_GROUPS)),
             Logical::Date | Logical::Clock { .. } => matches!(value, Json::String(_)),
         })
@@ -133,32 +137,32 @@ impl Logical {
     /// Converts a shown value to Avro's JSON encoding; `None` if it is malformed, or would have to be rounded.
     pub(super) fn store(self, shown: &Json) -> Option<Json> {
         let (Json::Number(text) | Json::String(text)) = shown else { return None };
-        let since_epoch = |text: &str| {
-            jiff::fmt::temporal::Pieces::parse(text).ok().filter(|pieces| pieces.offset().is_none())?;
-            Some(text.parse::<DateTime>().ok()?.duration_since(EPOCH).as_nanos())
-        };
+        let since_epoch = |text: &str| Some(time::local(text)?.duration_since(EPOCH).as_nanos());
         let in_units = |nanos: i128, unit_ns: i128| {
             if nanos % unit_ns == 0 { i64::try_from(nanos / unit_ns).ok().map(Json::from) } else { None }
         };
         match self {
             Logical::Decimal { precision, scale, size } => unscaled(text, precision, scale, size),
             Logical::VariableDecimal => {
-                let scale = text.split_once('.').map_or(0, |(_, fraction)| fraction.len());
+                let scale = crate::number::places(text);
                 let value = unscaled(text, DIGITS_MAX, scale, None)?;
                 Some(Json::object([("scale", Json::from(scale as i64)), ("value", value)]))
             }
+            Logical::Uuid if text.starts_with('+') => None,
             Logical::Uuid => {
                 Some(decode::latin1(&u128::from_str_radix(&text.replace('-', ""), 16).ok()?.to_be_bytes()))
             }
             Logical::Date => in_units(since_epoch(text)?, DAY_NS),
             Logical::Clock { clock, digits } => {
                 let nanos = match (clock, text.strip_suffix('Z')) {
+                    // Digits alone may be a count of units in quotes.
+                    (Clock::TimeOfDay, _) if !text.contains(':') => return None,
                     (Clock::TimeOfDay, _) => since_epoch(&format!("1970-01-01T{text}"))?,
                     (Clock::Local, _) => since_epoch(text)?,
                     // Parse UTC times as a `DateTime`, since jiff's `Timestamp` ends before 9999-12-31, which often
                     // means "never".
                     (Clock::Utc, Some(utc)) => since_epoch(utc)?,
-                    (Clock::Utc, None) => text.parse::<Timestamp>().ok()?.as_nanosecond(),
+                    (Clock::Utc, None) => time::instant(text)?.as_nanosecond(),
                 };
                 in_units(nanos, unit_ns(digits))
             }
@@ -235,22 +239,26 @@ pub fn decimal(mut bytes: Vec<u8>, scale: usize) -> Option<Json> {
     Some(Json::Number(text))
 }
 
-/// Returns the unscaled value of a number without an exponent: in `size` bytes, or else in as few as possible.
+/// Returns whether `bytes` are an unscaled value of at most `precision` digits. Too many bytes to convert pass if the
+/// precision is about as large.
+pub(super) fn fits_precision(mut bytes: Vec<u8>, precision: usize) -> bool {
+    let Some(&first) = bytes.first() else { return false };
+    if bytes.len() > DECIMAL_BYTES_MAX {
+        return precision >= 2 * bytes.len();
+    }
+    if first >= 0x80 {
+        negate(&mut bytes);
+    }
+    rebase(bytes.into_iter(), 256, 10).len() <= precision
+}
+
+/// Returns the unscaled value of a number: in `size` bytes, or else in as few as possible.
 fn unscaled(text: &str, precision: usize, scale: usize, size: Option<usize>) -> Option<Json> {
-    let unsigned = text.trim_start_matches('-');
-    let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
-    let fraction = fraction.trim_end_matches('0');
-    if fraction.len() > scale || scale > DIGITS_MAX {
-        return None;
-    }
-    let digits = format!("{whole}{fraction:0<scale$}");
-    let digits = digits.trim_start_matches('0');
-    if digits.len() > precision.min(DIGITS_MAX) || !digits.bytes().all(|digit| digit.is_ascii_digit()) {
-        return None;
-    }
+    let number = Decimal::parse(text).filter(|_| scale <= DIGITS_MAX)?;
+    let digits = number.unscaled(precision.min(DIGITS_MAX), scale)?;
     let mut bytes = vec![0; size.unwrap_or(0) + 1];
     bytes.extend(rebase(digits.bytes().map(|digit| digit - b'0'), 10, 256));
-    if text.starts_with('-') {
+    if number.is_negative() {
         negate(&mut bytes);
     }
     let repeats_sign = |pair: &&[u8]| matches!(pair, [0, 0..=0x7f] | [0xff, 0x80..=0xff]);

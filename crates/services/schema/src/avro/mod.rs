@@ -16,6 +16,7 @@ mod hazards;
 mod logical;
 mod name;
 mod number;
+mod packed;
 mod parse;
 mod print;
 mod tags;
@@ -160,9 +161,10 @@ impl Schema {
     pub(crate) fn encode(
         &self,
         value: &Json,
+        expected: Notation,
         unknown: UnknownMembers,
         out: &mut Vec<u8>,
     ) -> Result<(), InvalidPayload> {
-        encode::encode(self, value, unknown, out)
+        encode::encode(self, value, expected, unknown, out)
     }
 }

@@ -46,6 +46,8 @@ pub(super) struct Parser {
     name_bytes: usize,
     /// The budget for checking defaults.
     budget: Budget,
+    /// The first default that was refused while a name was undefined. If a name stays undefined, that is the error.
+    refused_default: Option<InvalidSchema>,
     checks: Checks,
 }
 
@@ -68,6 +70,7 @@ impl Parser {
             unrepeatable: SortedSet::new(),
             name_bytes: 0,
             budget: Budget::new(defaults::STEPS_MAX),
+            refused_default: None,
             checks: Checks::Stored,
         }
     }
@@ -85,7 +88,7 @@ impl Parser {
         let root = self.any(&json, "")?;
         self.replace_placeholders();
         match self.undefined.first() {
-            None => Ok(root),
+            None => self.refused_default.take().map_or(Ok(root), Err),
             Some((name, _)) => invalid(format!(
                 "type {} is not defined: correct its name, define it, or add a reference to its schema",
                 clip(name)
@@ -316,9 +319,12 @@ impl Parser {
             let within = |error| in_field(record.simple(), name, error);
             name::check("field name", name, self.checks).map_err(within)?;
             let field = self.field(members, record).map_err(within)?;
-            if self.checks == Checks::New {
+            if self.checks == Checks::New && self.refused_default.is_none() {
                 // Java checks a default against the types as far as they are parsed, and again at the end.
-                defaults::check_field(&self.types, &field, &mut self.budget).map_err(within)?;
+                match defaults::check_field(&self.types, &field, &mut self.budget).map_err(within) {
+                    Err(error) if !self.undefined.is_empty() => self.refused_default = Some(error),
+                    checked => checked?,
+                }
             }
             if fields.insert(name.to_owned(), field).is_some() {
                 return invalid(format!("record {} has two fields {}", clip(record.full()), clip(name)));

@@ -2,8 +2,8 @@
 
 use std::fmt::Write;
 
-use super::number::{Decimal, as_java_prints};
 use crate::json::{Leniency, Quoted};
+use crate::number::{Decimal, as_java_prints};
 use crate::{InvalidSchema, Json};
 
 /// The maximum length of a number, as in Jackson.

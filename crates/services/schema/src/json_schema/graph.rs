@@ -8,9 +8,9 @@ use std::sync::OnceLock;
 use indexmap::{IndexMap, IndexSet};
 
 use super::document::{Numbers, key};
-use super::number::Decimal;
 use super::pattern::Pattern;
 use crate::Json;
+use crate::number::Decimal;
 
 /// An index into `Graph::nodes`.
 pub(super) type NodeId = usize;

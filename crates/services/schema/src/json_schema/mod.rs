@@ -12,7 +12,6 @@ mod document;
 mod graph;
 mod hazards;
 mod load;
-mod number;
 mod pattern;
 mod resolve;
 mod tags;
@@ -22,7 +21,6 @@ mod units;
 mod validate;
 
 pub use budget::Allowance;
-pub(crate) use number::whole;
 
 use self::graph::Graph;
 use crate::{

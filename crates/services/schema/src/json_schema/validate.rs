@@ -11,8 +11,8 @@ use indexmap::{IndexMap, IndexSet};
 use super::budget::{Budget, Exhausted, VISIT};
 use super::document::{Numbers, key};
 use super::graph::*;
-use super::number::Decimal;
 use crate::json::Members;
+use crate::number::Decimal;
 use crate::{InvalidPayload, Json};
 
 /// The most subschemas that are applied inside each other.

@@ -57,7 +57,10 @@ fn exponential_defaults() {
     let text = doubling("", ",'default':{}");
     refuses(try_parse(&text), "too long to check");
     let stored = Schema::parse(&quoted(&text), &[], Checks::Stored).unwrap();
-    refuses(stored.encode(&json("{}"), UnknownMembers::Refuse, &mut Vec::new()), "too large");
+    refuses(
+        stored.encode(&json("{}"), Notation::Plain, UnknownMembers::Refuse, &mut Vec::new()),
+        "too large",
+    );
 }
 
 #[test]
@@ -121,5 +124,5 @@ fn exponential_choices_of_branches() {
     let field = "{'name':'f','type':['A','B']}";
     let schema = parse(&format!("[{},{}]", record("A", field), record("B", field)));
     let value = json(&format!("{}1{}", "{'f':".repeat(150), "}".repeat(150)));
-    refuses(schema.encode(&value, UnknownMembers::Refuse, &mut Vec::new()), "too large");
+    refuses(schema.encode(&value, Notation::Plain, UnknownMembers::Refuse, &mut Vec::new()), "too large");
 }

@@ -24,6 +24,7 @@ fn encodes_what_a_person_writes_and_decodes_as_java_does() {
     schema
         .encode(
             &json("{'id':'ÿ','lines':[{'ok':true,'note':'hi'},{'ok':false}]}"),
+            Notation::Plain,
             UnknownMembers::Refuse,
             &mut payload,
         )
@@ -32,7 +33,7 @@ fn encodes_what_a_person_writes_and_decodes_as_java_does() {
     assert_eq!(schema.validate(&[], &payload), Ok(()));
     let decoded = schema.decode(&[], &payload).unwrap();
     expect![[r#"{"lines":[{"ok":true,"note":{"string":"hi"}},{"ok":false,"note":null}],"id":{"bytes":"ÿ"},"sizes":{"k":{"float":1.5}}}"#]].assert_eq(&decoded.to_string());
-    schema.encode(&decoded, UnknownMembers::Refuse, &mut again).unwrap();
+    schema.encode(&decoded, Notation::Plain, UnknownMembers::Refuse, &mut again).unwrap();
     assert_eq!(again, payload);
 }
 
@@ -58,7 +59,8 @@ fn names_the_field_of_a_wrong_value() {
     "#]]
     .assert_eq(&lines(values.map(|value| {
         let mut out = vec![7];
-        let error = order().encode(&json(value), UnknownMembers::Refuse, &mut out).unwrap_err();
+        let error =
+            order().encode(&json(value), Notation::Plain, UnknownMembers::Refuse, &mut out).unwrap_err();
         assert_eq!(out, [7], "a failure appends nothing");
         error.to_string()
     })));

@@ -14,7 +14,9 @@ fn long(logical: &str) -> String {
 
 fn encode(schema: &Schema, value: &str) -> Result<Vec<u8>, String> {
     let mut payload = Vec::new();
-    schema.encode(&json(value), UnknownMembers::Refuse, &mut payload).map_err(|error| error.to_string())?;
+    schema
+        .encode(&json(value), Notation::Plain, UnknownMembers::Refuse, &mut payload)
+        .map_err(|error| error.to_string())?;
     Ok(payload)
 }
 
@@ -29,7 +31,8 @@ fn what_is_shown_is_encoded_to_the_same_bytes() {
         (PRICE, r"'\u0080'", "-1.28"),
         (PRICE, r"'\u0000\u0080'", "1.28"),
         (PRICE, &two_to_the_128, "3402823669209384634633746074317682114.56"),
-        (PRICE, "''", "''"),
+        (PRICE, r"'\u000012'", "125.94"),
+        (PRICE, r"'\u0000d'", "1.00"),
         (FIXED, "'ÿþ'", "-2"),
         (VARIABLE, r"{'scale':3,'value':'\u0004Î'}", "1.230"),
         (
@@ -65,6 +68,24 @@ fn what_is_shown_is_encoded_to_the_same_bytes() {
 }
 
 #[test]
+fn a_decimal_in_quotes_is_a_number_unless_it_could_be_bytes() {
+    let price = parse("{'type':'bytes','logicalType':'decimal','precision':6,'scale':2}");
+    for value in ["12.34", "'12.34'", "'+12.340'", "1234e-2", "'1.234E1'", r"'\u0004Ò'"] {
+        assert_eq!(encode(&price, value), Ok(vec![0x04, 0xd2]), "{value}");
+    }
+    assert!(encode(&price, "'12'").unwrap_err().contains("without quotes"));
+    for value in ["'12.345'", "'12345.6'", r"'\u0001\u0000\u0000\u0000'"] {
+        assert!(encode(&price, value).unwrap_err().contains("at most 6 digits"), "{value}");
+    }
+    let mut payload = Vec::new();
+    price.encode(&json("'d'"), Notation::Standard, UnknownMembers::Refuse, &mut payload).unwrap();
+    assert_eq!(payload, b"d");
+    let with_default = record("Sale", &format!("{{'name':'f','type':{PRICE},'default':'0'}}"));
+    assert_eq!(encode(&parse(&with_default), "{}"), Ok(vec![2, b'0']));
+    assert_eq!(encode(&parse(VARIABLE), "'1.5e-05'"), Ok(vec![12, 2, 15]));
+}
+
+#[test]
 fn nothing_is_rounded_or_cut() {
     let instant = long("timestamp-millis");
     assert_eq!(encode(&parse(&instant), "'1970-01-01T01:00:00.001+01:00'"), Ok(vec![2]));
@@ -73,7 +94,20 @@ fn nothing_is_rounded_or_cut() {
         "field f: expected a decimal of at most 45 digits, 2 of them after the point, found 1.234"
     );
     for (ty, value) in [
-        (PRICE, "1e3"),
+        (PRICE, "1e43"),
+        (PRICE, "1e-3"),
+        (PRICE, "1e99999999999"),
+        (PRICE, "''"),
+        (PRICE, "'12,34'"),
+        (PRICE, "'N/A'"),
+        ("'float'", "1e39"),
+        ("'double'", "9007199254740993"),
+        ("{'type':'bytes','logicalType':'big-decimal'}", "'12.34'"),
+        ("{'type':'fixed','name':'D','size':12,'logicalType':'duration'}", "'P1Y2M3DT4H5S'"),
+        (&long("time-micros"), "'123000'"),
+        (&long("local-timestamp-millis"), "'2027-01-07T12:00[Europe/Berlin]'"),
+        (&instant, "'2016-12-31T23:59:60Z'"),
+        (&instant, "'2017-01-01T00:59:60+01:00'"),
         (FIXED, "32768"),
         (FIXED, "100000"),
         (DATE, "'2027-01-07T12:00'"),

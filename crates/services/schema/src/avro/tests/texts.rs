@@ -130,3 +130,11 @@ fn what_java_refuses_about_unfinished_types_is_refused_only_in_a_new_schema() {
         Schema::parse(&quoted(&text), &[], Checks::Stored).unwrap();
     }
 }
+
+#[test]
+fn a_default_does_not_hide_a_missing_type() {
+    for ty in ["'shop.Hand'", "['shop.Hand','null']"] {
+        let error = try_parse(&holding(&format!("{ty},'default':'LEFT'"))).unwrap_err();
+        assert!(error.0.starts_with("type shop.Hand is not defined"), "{error}");
+    }
+}

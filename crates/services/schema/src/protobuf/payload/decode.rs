@@ -180,9 +180,14 @@ impl Decoder<'_> {
                 None => Some(Json::Null),
             },
             WellKnown::FieldMask => {
-                let paths =
-                    first.iter().map(|(_, path)| encode::camel_case(&String::from_utf8_lossy(path.bytes())));
-                Some(Json::String(paths.collect::<Vec<_>>().join(",")))
+                let shown = |(_, path): &Found<'_>| {
+                    let path = str::from_utf8(path.bytes()).ok()?;
+                    let camel = encode::camel_case(path);
+                    let is_kept =
+                        !path.is_empty() && !path.contains(',') && encode::snake_case(&camel) == path;
+                    is_kept.then_some(camel)
+                };
+                first.iter().map(shown).collect::<Option<Vec<_>>>().map(|paths| Json::String(paths.join(",")))
             }
             WellKnown::Any => self.any(&String::from_utf8_lossy(last(first).bytes()), last(second), depth)?,
         })

@@ -21,7 +21,7 @@ pub(super) fn camel_case(name: &str) -> String {
     camel
 }
 
-fn snake_case(name: &str) -> String {
+pub(super) fn snake_case(name: &str) -> String {
     let lower =
         |letter: char| [letter.is_ascii_uppercase().then_some('_'), Some(letter.to_ascii_lowercase())];
     name.chars().flat_map(lower).flatten().collect()

@@ -7,8 +7,8 @@ use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_PAD_INDIFFERENT, URL_SAFE_PAD_INDIFFERENT};
 
 use super::{EnumType, Fault, Scalar};
-use crate::Json;
 use crate::protobuf::wire::Raw;
+use crate::{Json, number};
 
 pub(super) fn unzigzag(bits: u64) -> i64 {
     (bits >> 1) as i64 ^ -((bits & 1) as i64)
@@ -43,20 +43,13 @@ pub(super) fn to_bits(scalar: Scalar, value: &Json) -> Result<u64, Fault> {
         _ => return Err(wrong()),
     };
     let Some((low, high)) = scalar.range() else {
-        let is_special = matches!(text, "NaN" | "Infinity" | "-Infinity");
         let bits = match scalar {
-            Scalar::Float => text
-                .parse::<f32>()
-                .ok()
-                .filter(|float| float.is_finite() || is_special)
-                .map(|float| float.to_bits().into()),
-            _ => text.parse::<f64>().ok().filter(|float| float.is_finite() || is_special).map(f64::to_bits),
+            Scalar::Float => number::real::<f32>(text).map(|float| u64::from(float.to_bits())),
+            _ => number::real::<f64>(text).map(f64::to_bits),
         };
-        return bits.ok_or_else(wrong);
+        return bits.ok_or_else(|| mismatch(&format!("a number that a {} can hold", scalar.name()), value));
     };
-    // `1e3` and `2.0` are integers too, as far as a double holds them exactly.
-    let exact = || text.parse::<f64>().ok().filter(|float| float.fract() == 0.0 && float.abs() < 9e15);
-    let integer = text.parse::<i128>().ok().or_else(|| exact().map(|float| float as i128));
+    let integer = text.parse::<i128>().ok().or_else(|| number::integer(text));
     let integer = integer.filter(|integer| (low..=high).contains(integer)).ok_or_else(wrong)?;
     Ok(
         if matches!(scalar, Scalar::Sint32 | Scalar::Sint64) {

@@ -29,13 +29,15 @@ pub(super) fn parse_timestamp(text: &str) -> Option<Time> {
             let (local, offset) = text.split_at_checked(text.len().checked_sub(6)?)?;
             let sign = if offset.starts_with('-') { -1 } else { 1 };
             let (hours, minutes) = offset.strip_prefix(['+', '-'])?.split_once(':')?;
-            (local, sign * (3600 * digits(hours)? + 60 * digits(minutes)?))
+            let hours = digits(hours).filter(|hours| *hours < 24)?;
+            let minutes = digits(minutes).filter(|minutes| *minutes < 60)?;
+            (local, sign * (3600 * hours + 60 * minutes))
         }
     };
     if local.len() < 19 {
         return None;
     }
-    let time: DateTime = local.parse().ok()?;
+    let time = crate::time::local(local)?;
     let whole = time.with().subsec_nanosecond(0).build().ok()?;
     let parsed =
         Time { seconds: whole.duration_since(EPOCH).as_secs() - offset, nanos: time.subsec_nanosecond() };
