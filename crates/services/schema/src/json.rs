@@ -98,6 +98,15 @@ impl Json {
         Ok((parser.value(0)?, parser.rest()))
     }
 
+    /// Like [`Json::parse_first`], for a value that is to be stored.
+    ///
+    /// # Errors
+    /// As [`Json::parse_first`], and for half a surrogate pair.
+    pub fn parse_first_exact(text: &str) -> Result<(Json, &str), SyntaxError> {
+        let mut parser = Parser { text, is_exact: true, ..Parser::default() };
+        Ok((parser.value(0)?, parser.rest()))
+    }
+
     /// Returns an object with these members.
     pub fn object<'a>(members: impl IntoIterator<Item = (&'a str, Json)>) -> Json {
         Json::from(members.into_iter().map(|(name, value)| (name.to_owned(), value)).collect::<Members>())

@@ -14,9 +14,9 @@ pub mod json;
 mod json_schema;
 mod number;
 mod protobuf;
-#[cfg(test)]
-mod round_trips;
 mod schema;
+#[cfg(test)]
+mod tests;
 mod time;
 mod unit;
 mod verdict;

@@ -447,8 +447,8 @@ impl Schema {
         self.encode(&[], value, &mut payload).map_or(Payloads::None, |()| Payloads::One(payload))
     }
 
-    /// Like [`Schema::encode`], for programs that send [`Notation::Standard`]: letters in an Avro decimal are its bytes.
-    /// `unknown` applies to Avro.
+    /// Like [`Schema::encode`], for programs that send [`Notation::Standard`]: letters in an Avro decimal are its
+    /// bytes. `unknown` applies to Avro.
     ///
     /// # Errors
     /// The value does not match the schema.

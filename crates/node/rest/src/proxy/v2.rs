@@ -40,7 +40,7 @@ pub(super) async fn produce(
     let body = checks::text(body)?;
     let memory = call.memory.clone();
     let parse = move |_: &Meter<'_>| {
-        let json = Json::parse(&body)
+        let json = Json::parse_exact(&body)
             .map_err(|error| Reply::error(400, format!("The body is not JSON: {error}.")))?;
         memory.resize(json.memory()).map(|()| json)
     };

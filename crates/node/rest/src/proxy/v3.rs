@@ -114,7 +114,7 @@ fn parse(mut rest: &str) -> Result<Vec<Json>, Reply> {
     let mut records = Vec::new();
     while records.is_empty() || !rest.trim().is_empty() {
         let failed = |error| invalid(format!("Record {} is not JSON: {error}.", records.len()));
-        let (record, after) = Json::parse_first(rest).map_err(failed)?;
+        let (record, after) = Json::parse_first_exact(rest).map_err(failed)?;
         if record.as_object().is_none() || records.len() == RECORDS_MAX {
             return Err(invalid("The body must be 1 to 10000 JSON objects, one after the other."));
         }

@@ -298,8 +298,8 @@ impl Encoder<'_> {
     }
 }
 
-/// Returns whether `value` looks like a value of `ty` that has another JSON type than usual: the shown form of a logical
-/// type, or a float for which JSON has no number.
+/// Returns whether `value` looks like a value of `ty` that has another JSON type than usual: the shown form of a
+/// logical type, or a float for which JSON has no number.
 pub(super) fn has_other_form_of(ty: &Type, value: &Json) -> bool {
     Logical::shown_like(ty, value).is_some()
         || (matches!(ty.kind, Kind::Float | Kind::Double) && value.as_str().is_some_and(is_special))

@@ -1,11 +1,11 @@
 //! Strings for the logical types that pack a number into bytes.
 //!
-//! In Avro's JSON encoding, each character of such a string is one byte, so `"12"` is the unscaled value 12594. A person
-//! means twelve. A string that looks like text is therefore never stored as bytes: it is read as a number if its bytes
-//! are no decimal of the type, and refused otherwise.
+//! In Avro's JSON encoding, each character of such a string is one byte, so `"12"` is the unscaled value 12594. A
+//! person means twelve. A string that looks like text is therefore never stored as bytes: it is read as a number if its
+//! bytes are no decimal of the type, and refused otherwise.
 //!
-//! The decoder never prints such a string. It puts a zero byte in front, which keeps the value for every reader of Avro,
-//! and the encoder takes that byte away again. A `fixed` has no room for the byte, and is printed as a number.
+//! The decoder never prints such a string. It puts a zero byte in front, which keeps the value for every reader of
+//! Avro, and the encoder takes that byte away again. A `fixed` has no room for the byte, and is printed as a number.
 
 use super::binary::{Fault, Input};
 use super::encode::latin1;
@@ -26,7 +26,8 @@ pub(super) fn read(ty: &Type, text: &str, expected: Notation) -> Result<Option<J
     let is_text = if expected == Notation::Plain { looks_like_text(text) } else { looks_like_number(text) };
     match (is_decimal, is_text) {
         (true, true) => Err(Fault::new(format!(
-            "{:?} may be text, or a decimal's bytes in Avro's JSON encoding: write the decimal as a number, without quotes",
+            "{:?} may be text, or a decimal's bytes in Avro's JSON encoding: write the decimal as a number, \
+             without quotes",
             clip(text)
         ))),
         (true, false) => {

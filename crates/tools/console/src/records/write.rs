@@ -115,7 +115,7 @@ impl Target {
                 .with_context(|| format!("The {name} is not {}.", format.noun()));
         }
         let (version, schema) = self.schema(part).with_context(|| format!("The {name} has no schema."))?;
-        let json = Json::parse(&text).map_err(|error| anyhow!("The {name} is not JSON: {error}."))?;
+        let json = Json::parse_exact(&text).map_err(|error| anyhow!("The {name} is not JSON: {error}."))?;
         let message = match (self.framing(part), visit.field(part.of("key-message", "value-message"))) {
             (Some(framing), _) => framing.message.clone(),
             (None, "") => vec![0],
