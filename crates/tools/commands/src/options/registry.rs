@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use chronik_admin::note;
 use chronik_admin::schemas::{Registry, Stored, changed_config, escape, reference};
+use chronik_admin::text::file;
 use chronik_registry::model::{Content, Reference};
 use chronik_schema::Format;
 
@@ -89,12 +90,7 @@ impl SchemaFile {
         let format = format.with_context(|| {
             format!("{path} does not end in .avsc, .proto or .json, so its format is unknown")
         })?;
-        let text = if is_stdin {
-            std::io::read_to_string(std::io::stdin())
-        } else {
-            std::fs::read_to_string(&self.file)
-        };
-        let text = text.with_context(|| format!("read {path}"))?;
+        let text = if is_stdin { file::decode("stdin", std::io::stdin())? } else { file::read(&self.file)? };
         Ok(Content { format, text, references: self.reference.clone(), metadata: None, rule_set: None })
     }
 }

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, bail};
 use chronik_admin::note;
 use chronik_admin::schemas::{Registry, Stored, escape};
-use chronik_admin::text::counted;
+use chronik_admin::text::{counted, file};
 use chronik_registry::model::name;
 use chronik_schema::Json;
 use chronik_types::{SortedMap, SortedSet};
@@ -40,9 +40,10 @@ fn read(text: &str) -> Result<Line> {
 
 pub fn run(arguments: &Arguments, target: &Target, printer: &mut Printer) -> Result<()> {
     let path = arguments.file.display();
-    let text = std::fs::read_to_string(&arguments.file).with_context(|| format!("read {path}"))?;
+    let text = file::read(&arguments.file)?;
     let lines = (1..)
         .zip(text.lines())
+        .filter(|(_, line)| !line.trim().is_empty())
         .map(|(number, line)| read(line).with_context(|| format!("{path}, line {number}")));
     let (versions, settings): (Vec<_>, Vec<_>) =
         lines.collect::<Result<Vec<_>>>()?.into_iter().partition(|line| line.kind == "version");
