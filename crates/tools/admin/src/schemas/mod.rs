@@ -10,7 +10,7 @@ pub use registry::{Refusal, Registry, Stored, escape};
 pub use usage::{framed, scan};
 pub use verdict::{Comparison, Verdict};
 
-use chronik_registry::model::{Reference, VersionNumber};
+use chronik_registry::model::{Content, Reference, VersionNumber};
 use chronik_schema::{Format, Json};
 
 /// Formats a schema for reading: JSON is pretty-printed, and Protobuf is left unchanged.
@@ -19,6 +19,20 @@ pub fn pretty(format: Format, text: &str) -> String {
         Ok(json) if format != Format::Protobuf => format!("{json:#}\n"),
         _ => text.to_owned(),
     }
+}
+
+/// Formats all that makes two versions differ: the schema, its references, its metadata and its rules.
+pub fn listing(content: &Content) -> String {
+    let mut lines = vec![pretty(content.format, &content.text).trim_end().to_owned()];
+    let references = content.references.iter();
+    lines.extend(
+        references.map(|to| format!("reference {}: {}, version {}", to.name, to.subject, to.version)),
+    );
+    let json = content.to_json();
+    for name in ["metadata", "ruleSet"] {
+        lines.extend(json.get(name).map(|value| format!("{name}: {value:#}")));
+    }
+    lines.join("\n")
 }
 
 /// Returns the body of a `PUT /config` that changes the `effective` config. A subject's config replaces the inherited

@@ -229,10 +229,19 @@ impl Registry {
     /// # Errors
     /// A reference cannot be fetched, or the schema is invalid.
     pub fn parse(&mut self, subject: &str, content: &Content) -> Result<Schema> {
-        let mut texts = Vec::new();
-        self.fetch_references(subject, content, 0, &mut texts)?;
+        let texts = self.referenced(subject, content)?;
         let dependencies: Vec<_> = texts.iter().map(|(name, text)| Dependency { name, text }).collect();
         Ok(Schema::parse(content.format, &content.text, &dependencies, Checks::Stored)?)
+    }
+
+    /// Returns the name and the text of each schema that `content` refers to, directly or not.
+    ///
+    /// # Errors
+    /// A reference cannot be fetched.
+    pub fn referenced(&mut self, subject: &str, content: &Content) -> Result<Vec<(String, String)>> {
+        let mut texts = Vec::new();
+        self.fetch_references(subject, content, 0, &mut texts)?;
+        Ok(texts)
     }
 
     fn fetch_references(

@@ -16,18 +16,19 @@ pub fn framed<'a>(record: &Record<'a>, part: Part) -> Option<Framed<'a>> {
 }
 
 /// Calls `each` for every committed record of a topic, with the record's partition. If `last` is set, reads only the
-/// last `last` offsets of each partition.
+/// last `last` offsets of each partition. Returns the partitions that were not read because they have no leader.
 ///
 /// # Errors
-/// The topic does not exist or cannot be read to its end, or `each` fails.
+/// The topic does not exist, another partition cannot be read to its end, or `each` fails.
 pub fn scan(
     client: &mut Client,
     topic: &str,
     last: Option<i64>,
     mut each: impl FnMut(i32, &Record<'_>) -> Result<()>,
-) -> Result<()> {
+) -> Result<Vec<i32>> {
     let topic = client.topic(topic, false)?;
-    let partitions: Vec<i32> = topic.partitions.iter().map(|partition| partition.index).collect();
+    let indexes = topic.partitions.iter().map(|partition| partition.index);
+    let (partitions, unread): (Vec<i32>, Vec<i32>) = indexes.partition(|index| topic.leader(*index).is_ok());
     let span =
         Span { from: last.map_or(From::Beginning, From::BeforeEnd), until: None, committed: &Offsets::new() };
     for mut position in positions(client, &topic, &partitions, &span, Isolation::ReadCommitted)? {
@@ -46,5 +47,5 @@ pub fn scan(
             })?;
         }
     }
-    Ok(())
+    Ok(unread)
 }

@@ -7,7 +7,7 @@
 
 use anyhow::{Result, bail};
 use chronik_admin::schemas::{Decoder, Registry, Verdict, framed, scan};
-use chronik_admin::text::counted;
+use chronik_admin::text::{counted, format_error, joined};
 use chronik_registry::framing::Part;
 use chronik_schema::{Format, Json, Policy, Schema};
 use chronik_types::SortedMap;
@@ -39,22 +39,32 @@ pub fn run(arguments: &Arguments, target: &Target, printer: &mut Printer) -> Res
     let answer = registry.call("POST", &Verdict::target(&arguments.subject), Some(&content.to_json()))?;
     let verdict = Verdict::new(&answer);
     let is_compatible = verdict.is_compatible;
-    let (tested, problems) = match (&arguments.topic, registry.parse(&arguments.subject, &content)) {
-        (Some(topic), Ok(schema)) => test_records(arguments, target, &mut registry, topic, &schema)?,
-        (Some(_), Err(error)) if is_compatible => return Err(error),
-        _ => Default::default(),
+    let outcome = match &arguments.topic {
+        Some(topic) => registry
+            .parse(&arguments.subject, &content)
+            .and_then(|schema| test_records(arguments, target, &mut registry, topic, &schema)),
+        None => Ok((0, Vec::new())),
     };
-    let records = [("tested", (tested as i64).into()), ("problems", Json::array(problems.clone()))];
+    let records = outcome.as_ref().map_or(Json::Null, |(tested, problems)| {
+        Json::object([("tested", (*tested as i64).into()), ("problems", Json::array(problems.clone()))])
+    });
     let members = [
         ("compatible", is_compatible.into()),
         ("messages", Json::array(verdict.messages.clone())),
         ("warnings", Json::array(verdict.warnings.clone())),
-        ("records", Json::object(records)),
+        ("records", records),
     ];
     document(printer, &Json::object(members))?;
     let words = if is_compatible { "compatible" } else { "not compatible" };
     printer.line(format!("{words} with {}", arguments.subject))?;
     verdict.lines().into_iter().try_for_each(|line| printer.line(line))?;
+    let (tested, problems) = match outcome {
+        Ok(known) => known,
+        Err(error) => {
+            printer.flush()?;
+            bail!("whether the schema reads the topic's records is unknown: {}", format_error(&error));
+        }
+    };
     if let Some(topic) = &arguments.topic {
         let verb = if problems.is_empty() { "reads" } else { "cannot read" };
         printer.line(format!(
@@ -84,38 +94,42 @@ fn test_records(
     let mut verdicts = SortedMap::new();
     let mut tested = 0;
     let mut problems: SortedMap<String, (usize, String)> = SortedMap::new();
-    scan(&mut target.connect.client(), topic, Some(arguments.last.into()), |partition, record| {
-        let Some(bytes) = part.of(record.key, record.value) else { return Ok(()) };
-        tested += 1;
-        let problem = match (framed(record, part), schema.format()) {
-            (Some(framed), Format::Json) => {
-                framed.read_with(schema, Schema::validate).err().map(|error| error.to_string())
-            }
-            (None, Format::Json) => schema.validate(&[], bytes).err().map(|error| error.to_string()),
-            (None, _) => Some("no schema is named".to_owned()),
-            (Some(framed), _) => {
-                let id = framed.identifier;
-                let writer = decoder.schema(registry, topic, part, id)?;
-                let compare = || {
-                    let Some(writer) = writer else {
-                        return Some(format!("schema {id} is not in the registry"));
+    let unread =
+        scan(&mut target.connect.client(), topic, Some(arguments.last.into()), |partition, record| {
+            let Some(bytes) = part.of(record.key, record.value) else { return Ok(()) };
+            tested += 1;
+            let problem = match (framed(record, part), schema.format()) {
+                (Some(framed), Format::Json) => {
+                    framed.read_with(schema, Schema::validate).err().map(|error| error.to_string())
+                }
+                (None, Format::Json) => schema.validate(&[], bytes).err().map(|error| error.to_string()),
+                (None, _) => Some("no schema is named".to_owned()),
+                (Some(framed), _) => {
+                    let id = framed.identifier;
+                    let writer = decoder.schema(registry, topic, part, id)?;
+                    let compare = || {
+                        let Some(writer) = writer else {
+                            return Some(format!("schema {id} is not in the registry"));
+                        };
+                        let first = schema.incompatibilities(writer, Policy::Strict).into_iter().next()?;
+                        Some(format!("written with schema {id}: {}: {}", first.path, first.problem))
                     };
-                    let first = schema.incompatibilities(writer, Policy::Strict).into_iter().next()?;
-                    Some(format!("written with schema {id}: {}: {}", first.path, first.problem))
-                };
-                verdicts.entry(id).or_insert_with(compare).clone()
+                    verdicts.entry(id).or_insert_with(compare).clone()
+                }
+            };
+            if let Some(problem) = problem {
+                let is_listed = problems.len() < PROBLEMS_MAX || problems.contains_key(&problem);
+                let first = || (0, format!("partition {partition}, offset {}", record.offset));
+                problems
+                    .entry(if is_listed { problem } else { "other problems".to_owned() })
+                    .or_insert_with(first)
+                    .0 += 1;
             }
-        };
-        if let Some(problem) = problem {
-            let is_listed = problems.len() < PROBLEMS_MAX || problems.contains_key(&problem);
-            let first = || (0, format!("partition {partition}, offset {}", record.offset));
-            problems
-                .entry(if is_listed { problem } else { "other problems".to_owned() })
-                .or_insert_with(first)
-                .0 += 1;
-        }
-        Ok(())
-    })?;
+            Ok(())
+        })?;
+    if !unread.is_empty() && problems.is_empty() {
+        bail!("{} passed, but partition {} has no leader", counted(tested, "record"), joined(&unread, ", "));
+    }
     let line =
         |(problem, (count, first))| format!("{} (first at {first}): {problem}", counted(count, "record"));
     Ok((tested, problems.into_iter().map(line).collect()))

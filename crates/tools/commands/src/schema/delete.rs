@@ -80,7 +80,12 @@ fn check_unused(arguments: &Arguments, target: &Target, lost: &[Identifier]) -> 
         return Ok(());
     }
     for topic in &topics {
-        let counts = usage::count(&mut client, topic, None, |_, _, named| lost.contains(&named))?;
+        let (counts, unread) = usage::count(&mut client, topic, None, |_, _, named| lost.contains(&named))?;
+        if let Some(index) = unread.first() {
+            bail!(
+                "{topic}-{index} has no leader, so its records may still need the schema; try again once it has one"
+            );
+        }
         if let Some((id, records)) =
             counts.iter().find_map(|((_, id), (records, _))| Some(((*id)?, *records)))
         {

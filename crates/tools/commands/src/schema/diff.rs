@@ -1,7 +1,8 @@
 //! `chronik schema diff`.
 
 use anyhow::{Context, Result};
-use chronik_admin::schemas::{Comparison, differences, escape, pretty};
+use chronik_admin::schemas::{Comparison, Registry, Stored, differences, escape, listing, pretty};
+use chronik_admin::text::format_error;
 use chronik_schema::Json;
 
 use super::{Target, document};
@@ -40,25 +41,48 @@ pub fn run(arguments: &Arguments, target: &Target, printer: &mut Printer) -> Res
         }
     };
     let old = registry.version(subject, &from)?;
-    let [old_text, new_text] = [&old, &new].map(|stored| pretty(stored.content.format, &stored.content.text));
-    let lines = differences(&old_text, &new_text).into_iter().map(|(mark, line)| format!("{mark} {line}"));
-    let before = registry.parse(&old.subject, &old.content)?;
-    let after = registry.parse(&new.subject, &new.content)?;
-    let comparison = Comparison::new(&before, &after);
+    let mut lines = marked(&listing(&old.content), &listing(&new.content));
+    // The user may lack the right to read a referenced subject. The lines above are known even then.
+    let comparison = compare(&mut registry, &old, &new).map(|(comparison, of_references)| {
+        lines.extend(of_references);
+        comparison
+    });
     if printer.is_json() {
         let versions =
             [("from", old.version.into()), ("to", new.version.into()), ("lines", Json::array(lines))];
-        let verdicts = [
-            ("backward", Json::array(comparison.backward)),
-            ("forward", Json::array(comparison.forward)),
-            ("warnings", Json::array(comparison.warnings)),
-        ];
+        let found = match comparison {
+            Ok(known) => [known.backward, known.forward, known.warnings].map(Json::array),
+            Err(_) => [Json::Null, Json::Null, Json::Null],
+        };
+        let verdicts = ["backward", "forward", "warnings"].into_iter().zip(found);
         return document(printer, &Json::object(versions.into_iter().chain(verdicts)));
     }
     printer.line(format!(
         "--- version {} (id {})\n+++ version {} (id {})",
         old.version, old.id, new.version, new.id
     ))?;
-    lines.into_iter().try_for_each(|line| printer.line(line))?;
-    comparison.lines(old.version, new.version).into_iter().try_for_each(|line| printer.line(line))
+    lines.extend(match comparison {
+        Ok(known) => known.lines(old.version, new.version),
+        Err(error) => vec![format!("backward and forward: unknown: {}", format_error(&error))],
+    });
+    lines.into_iter().try_for_each(|line| printer.line(line))
+}
+
+fn marked(old: &str, new: &str) -> Vec<String> {
+    differences(old, new).into_iter().map(|(mark, line)| format!("{mark} {line}")).collect()
+}
+
+/// Returns who can read what, and the differences within the schemas that both versions refer to.
+fn compare(registry: &mut Registry, old: &Stored, new: &Stored) -> Result<(Comparison, Vec<String>)> {
+    let earlier = registry.referenced(&old.subject, &old.content)?;
+    let mut lines = Vec::new();
+    for (name, text) in registry.referenced(&new.subject, &new.content)? {
+        if let Some((_, before)) = earlier.iter().find(|(other, before)| *other == name && *before != text) {
+            lines.push(format!("  in the reference {name}:"));
+            lines.extend(marked(&pretty(old.content.format, before), &pretty(new.content.format, &text)));
+        }
+    }
+    let before = registry.parse(&old.subject, &old.content)?;
+    let after = registry.parse(&new.subject, &new.content)?;
+    Ok((Comparison::new(&before, &after), lines))
 }

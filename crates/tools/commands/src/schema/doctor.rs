@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use chronik_admin::health::Finding;
-use chronik_admin::schemas::Registry;
+use chronik_admin::schemas::{Refusal, Registry};
 use chronik_admin::text::counted;
 use chronik_admin::{Client, Error, Owner, group};
 use chronik_schema::Schema;
@@ -20,7 +20,7 @@ pub fn run(_: &Arguments, target: &Target, printer: &mut Printer) -> Result<()> 
         findings.push(Finding::warning(
             "cluster",
             format!("not checked: {error:#}"),
-            "name the brokers with --bootstrap-server",
+            "name the brokers with --bootstrap-server, and log in as a user with DescribeConfigs on the cluster",
         ));
     }
     report(&findings, printer)
@@ -40,6 +40,14 @@ fn schemas(registry: &mut Registry) -> Result<Vec<Finding>> {
     for stored in &versions {
         let what = format!("version {} of {}", stored.version, stored.subject);
         match registry.parse(&stored.subject, &stored.content) {
+            Err(error) if error.downcast_ref::<Refusal>().is_some_and(|refusal| refusal.status == 403) => {
+                let remedy = "log in as a user who may read the subjects that it refers to";
+                findings.push(Finding::warning(
+                    "schemas",
+                    format!("{what} is not checked: {error:#}"),
+                    remedy,
+                ));
+            }
             Err(error) => {
                 let remedy = "register what it refers to again, or delete it if no records name it";
                 findings.push(Finding::wrong("schemas", format!("{what} cannot be used: {error:#}"), remedy));

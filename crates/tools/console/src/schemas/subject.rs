@@ -1,7 +1,7 @@
 //! `/schema`: one version of a subject, as its text or as the differences from another version.
 
 use anyhow::{Context, Result};
-use chronik_admin::schemas::{Comparison, Stored, escape, pretty};
+use chronik_admin::schemas::{Comparison, Stored, escape, listing, pretty};
 use chronik_admin::text::time;
 use chronik_registry::model::{VersionNumber, name};
 use chronik_schema::Json;
@@ -103,10 +103,10 @@ fn options(numbers: &[i64], selected: Option<i64>) -> Markup {
 }
 
 fn text(shown: &Stored, other: Option<&Stored>) -> Markup {
-    let text_of = |stored: &Stored| pretty(stored.content.format, &stored.content.text);
-    let new = text_of(shown);
-    let Some(old) = other.map(text_of) else { return html! { pre.schema { (new) } } };
-    changes(&old, &new)
+    match other {
+        Some(other) => changes(&listing(&other.content), &listing(&shown.content)),
+        None => html! { pre.schema { (pretty(shown.content.format, &shown.content.text)) } },
+    }
 }
 
 /// Says which of two versions can read the other's records; nothing if one of them cannot be parsed.
