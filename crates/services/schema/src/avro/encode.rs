@@ -138,10 +138,10 @@ impl Encoder<'_> {
             (Kind::Long, _) => self.long(value.as_whole()?),
             // A default is rounded as every reader of the schema rounds it.
             (Kind::Float, _) if self.in_default => {
-                self.out.extend(spelled?.parse::<f32>().ok()?.to_le_bytes())
+                self.out.extend(spelled?.parse::<f32>().ok()?.to_le_bytes());
             }
             (Kind::Double, _) if self.in_default => {
-                self.out.extend(spelled?.parse::<f64>().ok()?.to_le_bytes())
+                self.out.extend(spelled?.parse::<f64>().ok()?.to_le_bytes());
             }
             (Kind::Float, _) => self.out.extend(real::<f32>(spelled?)?.to_le_bytes()),
             (Kind::Double, _) => self.out.extend(real::<f64>(spelled?)?.to_le_bytes()),
