@@ -11,7 +11,9 @@ use std::sync::{Arc, OnceLock};
 
 use anyhow::{Result, bail, ensure};
 use cel::common::ast::{EntryExpr, Expr, LiteralValue, operators};
-use cel::common::types::{CelBool, CelDouble, CelInt, CelList, CelMap, CelMapKey, CelNull, CelString};
+use cel::common::types::{
+    CelBool, CelDouble, CelInt, CelList, CelMap, CelMapKey, CelNull, CelString, CelUInt,
+};
 use cel::common::value::{CowVal, Val};
 use cel::context::VariableResolver;
 use cel::parser::PrattParser;
@@ -22,6 +24,7 @@ use chronik_schema::Json;
 use chronik_schema::json::Members;
 
 use super::patterns::{MATCHES, Patterns};
+use super::times;
 use crate::text::time;
 
 const TEXT_BYTES_MAX: usize = 1000;
@@ -34,13 +37,14 @@ const STEP_BYTES: usize = 32;
 const FAILURE_CHARS: usize = 200;
 const VARIABLES: [&str; 6] = ["key", "value", "headers", "partition", "offset", "timestamp"];
 /// The allowed functions. Each takes time in proportion to the size of its arguments.
-const FUNCTIONS: [&str; 20] = [
+const FUNCTIONS: [&str; 21] = [
     "contains",
     "startsWith",
     "endsWith",
     MATCHES,
     "size",
     "int",
+    "uint",
     "double",
     "string",
     "timestamp",
@@ -99,7 +103,7 @@ impl FromStr for Expression {
 
     fn from_str(text: &str) -> Result<Expression> {
         ensure!(text.len() <= TEXT_BYTES_MAX, "an expression may have at most {TEXT_BYTES_MAX} bytes");
-        let tree = match PrattParser::new().max_recursion_depth(DEPTH_MAX).parse(text) {
+        let mut tree = match PrattParser::new().max_recursion_depth(DEPTH_MAX).parse(text) {
             Ok(tree) => tree,
             Err(failed) => match failed.errors.first() {
                 Some(first) => bail!("column {}: {}", first.pos.1, first.msg),
@@ -108,6 +112,7 @@ impl FromStr for Expression {
         };
         let mut uses = Uses::default();
         uses.check(&tree, &[], 0)?;
+        times::rewrite(&mut tree)?;
         Ok(Expression {
             tree,
             env: Arc::new(Env::stdlib()),
@@ -167,6 +172,7 @@ impl Expression {
         context.set_variable_resolver(&evaluation);
         context.set_interrupt(&evaluation);
         self.uses.patterns.define(&mut context);
+        times::define(&mut context);
         match context.resolve(&self.tree) {
             _ if !evaluation.spend(0) || self.uses.patterns.are_exhausted() => return None,
             Ok(Value::Bool(is_true)) => return Some(is_true),
@@ -311,9 +317,10 @@ fn convert(json: &Json) -> Box<dyn Val + '_> {
     match json {
         Json::Null => Box::new(CelNull),
         Json::Bool(value) => Box::new(CelBool::from(*value)),
-        Json::Number(_) => match json.as_i64() {
-            Some(whole) => Box::new(CelInt::from(whole)),
-            None => Box::new(CelDouble::from(json.as_f64().unwrap_or(f64::NAN))),
+        Json::Number(text) => match (json.as_i64(), text.parse::<u64>()) {
+            (Some(whole), _) => Box::new(CelInt::from(whole)),
+            (None, Ok(large)) => Box::new(CelUInt::from(large)),
+            (None, Err(_)) => Box::new(CelDouble::from(json.as_f64().unwrap_or(f64::NAN))),
         },
         Json::String(text) => Box::new(CelString::from(text.as_str())),
         Json::Array(items) => Box::new(CelList::from(items.iter().map(convert).collect::<Vec<_>>())),
@@ -387,6 +394,27 @@ mod tests {
         ] {
             assert_eq!(evaluate(text, "2027-01-07T12:30:00.000Z"), (Some(true), None), "{text}");
         }
+    }
+
+    #[test]
+    fn times_are_compared_as_instants() {
+        for text in [
+            "timestamp == '2027-01-07T13:30:00+01:00' && timestamp == '2027-01-07 12:30'",
+            "timestamp > '2027-01-07T14:00:00+02:00' && timestamp >= '2027-01-07T12:30:00Z'",
+            "value < '2027-01-07T12:30:00.000001Z' && value > '2027' && timestamp > '@0'",
+        ] {
+            assert_eq!(evaluate(text, "2027-01-07T12:30:00.000Z"), (Some(true), None), "{text}");
+        }
+        let times = r#"{"a":"2027-01-07T13:00:00+02:00","b":"2027-01-07T12:00:00Z","c":null,"d":1,"e":2.5}"#;
+        let text = "value.a < value.b && value.c != '2027-01-07' && value.d < value.e";
+        assert_eq!(evaluate(text, times), (Some(true), None));
+        assert!(refusal("timestamp > 'yesterday'").contains("write it as"));
+    }
+
+    #[test]
+    fn unsigned_ids_are_exact() {
+        let text = "value.id == 13835058055282163713u && value.id != 13835058055282163712u && value.id > 1";
+        assert_eq!(evaluate(text, r#"{"id":13835058055282163713}"#), (Some(true), None));
     }
 
     #[test]

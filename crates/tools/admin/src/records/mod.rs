@@ -11,6 +11,7 @@ mod patterns;
 mod position;
 mod search;
 mod sender;
+mod times;
 mod whole;
 
 pub use catalog::{CatalogReader, write_catalog};
