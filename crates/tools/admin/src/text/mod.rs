@@ -1,6 +1,7 @@
 //! Text that the commands and the console both show or parse.
 
 pub mod acl;
+pub mod escape;
 pub mod file;
 pub mod quota;
 pub mod time;

@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 pub use chronik_admin::records::json::{Place, add_decoded, bytes, headers, json};
-use chronik_admin::text::time;
+use chronik_admin::text::{escape, time};
 use chronik_records::batch::Record;
 use chronik_registry::framing::Part;
 
@@ -34,8 +34,8 @@ pub struct Layout {
         value_name = "COLUMN,..."
     )]
     pub columns: Vec<Column>,
-    /// Text between printed columns
-    #[arg(long, default_value = "\t", value_name = "TEXT")]
+    /// Text between printed columns; escapes such as \t and \n are expanded
+    #[arg(long, default_value = "\t", value_name = "TEXT", value_parser = escape::expand)]
     pub separator: String,
     /// Text printed for null
     #[arg(long, default_value = "", value_name = "TEXT")]
@@ -64,25 +64,22 @@ impl Template {
         let mut chars = text.chars();
         let mut pieces = Vec::new();
         while let Some(first) = chars.next() {
-            pieces.push(
-                match (first, if matches!(first, '%' | '\\') { chars.next() } else { Some(first) }) {
-                    ('%', Some('t')) => Piece::Column(Column::Topic),
-                    ('%', Some('p')) => Piece::Column(Column::Partition),
-                    ('%', Some('o')) => Piece::Column(Column::Offset),
-                    ('%', Some('k')) => Piece::Column(Column::Key),
-                    ('%', Some('s' | 'v')) => Piece::Column(Column::Value),
-                    ('%', Some('h')) => Piece::Column(Column::Headers),
-                    ('%', Some('T')) => Piece::Millis,
-                    ('%', Some('K')) => Piece::Size(Part::Key),
-                    ('%', Some('S')) => Piece::Size(Part::Value),
-                    ('\\', Some('n')) => Piece::Text('\n'),
-                    ('\\', Some('t')) => Piece::Text('\t'),
-                    (_, second) if second == Some(first) => Piece::Text(first),
-                    (_, second) => {
-                        return Err(format!("{first}{} is unknown; see --help", second.unwrap_or(' ')));
-                    }
-                },
-            );
+            pieces.push(match (first, if first == '%' { chars.next() } else { Some(first) }) {
+                ('%', Some('t')) => Piece::Column(Column::Topic),
+                ('%', Some('p')) => Piece::Column(Column::Partition),
+                ('%', Some('o')) => Piece::Column(Column::Offset),
+                ('%', Some('k')) => Piece::Column(Column::Key),
+                ('%', Some('s' | 'v')) => Piece::Column(Column::Value),
+                ('%', Some('h')) => Piece::Column(Column::Headers),
+                ('%', Some('T')) => Piece::Millis,
+                ('%', Some('K')) => Piece::Size(Part::Key),
+                ('%', Some('S')) => Piece::Size(Part::Value),
+                ('\\', _) => Piece::Text(escape::after_backslash(&mut chars)?),
+                (_, second) if second == Some(first) => Piece::Text(first),
+                (_, second) => {
+                    return Err(format!("{first}{} is unknown; see --help", second.unwrap_or(' ')));
+                }
+            });
         }
         Ok(Template(pieces))
     }

@@ -4,6 +4,7 @@ use std::cell::RefCell;
 
 use anyhow::{Context, Result};
 use chronik_admin::records::{Expression, KeySearch};
+use chronik_admin::text::escape::without_json_escapes;
 use chronik_records::batch::Record;
 use chronik_registry::framing::Part;
 use chronik_schema::Json;
@@ -74,7 +75,11 @@ impl Typed {
         match content {
             Content::Null => false,
             Content::Text(text) => {
-                [&self.text, &self.compact].iter().any(|wanted| contains(text.as_bytes(), wanted.as_bytes()))
+                let is_in = |bytes: &[u8]| {
+                    [&self.text, &self.compact].iter().any(|wanted| contains(bytes, wanted.as_bytes()))
+                };
+                is_in(text.as_bytes())
+                    || without_json_escapes(text.as_bytes()).is_some_and(|plain| is_in(&plain))
             }
             Content::Binary(bytes) => {
                 let mut wanted = self.bytes.as_deref().into_iter().chain([self.text.as_bytes()]);
