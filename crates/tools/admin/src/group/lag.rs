@@ -21,6 +21,8 @@ pub struct Row {
     pub committed: Option<Committed>,
     /// The end offset; `None` if the topic was deleted, or if [`rows_now`] got no answer.
     pub end: Option<i64>,
+    /// The log start offset. It is looked up only for partitions that have lag.
+    pub start: Option<i64>,
     /// The client id and host of the member that the partition is assigned to.
     pub owner: Option<String>,
     /// The timestamp of the first record that the group has not consumed, if [`find_oldest`] has found one.
@@ -33,12 +35,20 @@ impl Row {
         self.committed.as_ref().map(|committed| committed.offset)
     }
 
-    /// Number of unread records; `None` if it is unknown.
+    /// The number of offsets from the committed one to the end; `None` if it is unknown.
     pub fn lag(&self) -> Option<i64> {
         if self.end == Some(0) {
             return Some(0);
         }
         self.end.zip(self.committed.as_ref()).map(|(end, committed)| (end - committed.offset).max(0))
+    }
+
+    /// Returns how many offsets of the lag were deleted before the group read them; `None` if that is unknown.
+    pub fn deleted(&self) -> Option<i64> {
+        match self.lag()? {
+            0 => Some(0),
+            lag => Some((self.start? - self.offset()?).clamp(0, lag)),
+        }
     }
 
     /// Returns this partition's contribution to the totals of its group.
@@ -89,11 +99,21 @@ fn rows(client: &mut Client, described: &Described, waits: bool) -> Result<Vec<R
         end: ends.get(&key).copied().flatten(),
         committed: committed.remove(&key),
         owner: owners.get(&key).cloned(),
+        start: None,
         oldest: None,
         topic: key.0,
         partition: key.1,
     });
-    Ok(rows.collect())
+    let mut rows: Vec<Row> = rows.collect();
+    let behind = rows.iter().filter(|row| row.lag() > Some(0));
+    let behind = by_topic(behind.map(|row| (row.topic.as_str(), row.partition)));
+    if !behind.is_empty() {
+        let starts = client.offsets_at(&behind, At::Beginning).unwrap_or_default();
+        for row in &mut rows {
+            row.start = starts.get(&(row.topic.clone(), row.partition)).copied();
+        }
+    }
+    Ok(rows)
 }
 
 /// Sets [`Row::oldest`] for the partitions that have lag, by reading their first unconsumed record. Gives up after two

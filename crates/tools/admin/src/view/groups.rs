@@ -44,6 +44,8 @@ pub fn lag(rows: &[group::Row]) -> View<'_, group::Row> {
         .json("metadata", |row| Some(&row.committed.as_ref()?.metadata))
         .field("end", "End", Cell::Count, |row| row.end)
         .field("lag", "Lag", Cell::Count, group::Row::lag)
+        .field("deletedUnread", "Deleted unread", Cell::Count, group::Row::deleted)
+        .shown_if(rows.iter().any(|row| row.deleted() > Some(0)), &["Deleted unread"])
         .field("oldestAgeMs", "Oldest", Cell::Age, move |row| {
             Some(now.0.saturating_sub(row.oldest?.0).max(0))
         })

@@ -1,4 +1,4 @@
-//! `chronik group lag`: each partition's committed offset, end offset, lag in records and in time, and owner; and the
+//! `chronik group lag`: each partition's committed offset, end offset, lag in offsets and in time, and owner; and the
 //! group's total lag.
 //!
 //! Each share group gets a table of its own.
@@ -82,6 +82,10 @@ pub(super) fn print(rows: &[Row], printer: &mut Printer) -> Result<()> {
         .column("Partitions without commit", Cell::Count, |(_, total)| total.without_commit)
         .shown_if(totals.iter().any(|(_, total)| total.without_commit > 0), &["Partitions without commit"]);
     printer.rows(&view)?;
+    if let deleted @ 1.. = rows.iter().filter_map(Row::deleted).sum::<i64>() {
+        let offsets = counted(deleted as usize, "offset");
+        printer.line(format!("The lag includes {offsets} whose records were deleted unread."))?;
+    }
     match rows.iter().filter(|row| row.end.is_none()).count() {
         0 => Ok(()),
         count => printer
