@@ -31,7 +31,8 @@ pub(super) fn topic(call: &Call<'_>, name: &str, operation: Operation) -> Result
 }
 
 pub(super) fn text(body: Vec<u8>) -> Result<String, Reply> {
-    String::from_utf8(body).map_err(|_| Reply::error(400, "The body is not UTF-8."))
+    chronik_admin::text::file::decode("the body", &body[..])
+        .map_err(|_| Reply::error(400, "The body is not UTF-8."))
 }
 
 pub(super) fn unknown_members(call: &Call<'_>) -> UnknownMembers {
