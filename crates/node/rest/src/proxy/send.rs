@@ -5,7 +5,7 @@
 //! partition's remaining records are not sent, unless the failed batch was merely too large.
 
 use bytes::Bytes;
-use chronik_admin::records::Partitioner;
+use chronik_admin::records::{Partitioner, partition_of};
 use chronik_broker::{HttpClient, Meter};
 use chronik_client::Error;
 use chronik_metadata::cluster::Topic;
@@ -85,14 +85,14 @@ impl Batches {
         // Leave a margin below the topic's limit: if the topic compresses, incompressible records grow slightly.
         let bytes_max = BATCH_BYTES_MAX.min(client.batch_bytes_max(topic) / 16 * 15);
         let count = topic.partitions.len() as i32;
-        let partitioner = Partitioner::new(count, None);
         let keyless = rand::random_range(0..count);
         let mut builders = SortedMap::<_, Vec<(Vec<usize>, BatchBuilder)>>::new();
         for (position, record) in records.iter().enumerate() {
             let Outgoing { partition, timestamp, key, value, headers } = record;
             let key = key.as_deref();
             let value = value.as_deref();
-            let chosen = || PartitionIndex(key.map_or(keyless, |key| partitioner.partition(Some(key))));
+            let chosen =
+                || PartitionIndex(key.map_or(keyless, |key| partition_of(Partitioner::Murmur2, key, count)));
             let batches = builders.entry(partition.unwrap_or_else(chosen)).or_default();
             let headers: Vec<_> =
                 headers.iter().map(|(name, value)| (name.as_bytes(), value.as_deref())).collect();

@@ -15,14 +15,11 @@ use super::letters::{Author, Letters, Origin};
 use super::source::{Owned, Source, look_up};
 use crate::group::share::{self, Starts};
 use crate::records::{Position, Sender, SenderOptions};
-use crate::{Client, Error, Owner, Topic, platform};
+use crate::{Client, Error, Topic, platform};
 
 /// The most letters in one round. The records of a round are all held in memory.
 const ROUND_LETTERS: usize = 200;
-/// The size of batches if the topic's limit is not known.
-const BATCH_BYTES: usize = 16 << 10;
-/// An upper bound for the size of a batch header plus the framing of a record.
-const OVERHEAD_BYTES: usize = 128;
+const BATCH_BYTES: usize = 512 << 10;
 /// How far a record's timestamp can be ahead of the broker's clock (the default `message.timestamp.after.max.ms`).
 const AHEAD_MS: i64 = 3_600_000;
 const UNVERIFIED: &str =
@@ -62,14 +59,7 @@ pub struct Redrive {
     seen: SortedSet<(Origin, String)>,
     /// The metadata of the source topics; `None` for a topic that no longer exists.
     topics: SortedMap<String, Option<Topic>>,
-    writers: SortedMap<String, Writer>,
-}
-
-/// Writes batches that fit the topic's limit.
-struct Writer {
-    sender: Sender,
-    bytes_max: usize,
-    pending_bytes: usize,
+    writers: SortedMap<String, Sender>,
 }
 
 impl Redrive {
@@ -189,13 +179,13 @@ impl Redrive {
     fn write(&mut self, records: &[(Origin, Owned)]) -> Result<(), Error> {
         for (origin, record) in records {
             if !self.writers.contains_key(&origin.topic) {
-                self.writers.insert(origin.topic.clone(), Writer::open(&mut self.client, &origin.topic)?);
+                self.writers.insert(origin.topic.clone(), open_writer(&self.client, &origin.topic)?);
             }
             if let Some(writer) = self.writers.get_mut(&origin.topic) {
-                writer.push(origin.partition, record)?;
+                push(writer, origin.partition, record)?;
             }
         }
-        self.writers.values_mut().try_for_each(Writer::flush)
+        self.writers.values_mut().try_for_each(Sender::flush)
     }
 }
 
@@ -205,39 +195,20 @@ fn content(letter: &Record<'_>) -> String {
     fingerprint(Millis(0), letter.key, print.map_or(letter.value, |header| header.value))
 }
 
-impl Writer {
-    fn open(client: &mut Client, topic: &str) -> Result<Writer, Error> {
-        let limit = client.setting(Owner::Topic(topic.to_owned()), "max.message.bytes").ok().flatten();
-        // Ignore a limit of 0. A mirrored topic reports that, but still accepts records while it forwards.
-        let bytes_max =
-            limit.and_then(|limit| limit.parse().ok()).filter(|limit| *limit > 0).unwrap_or(BATCH_BYTES);
-        // Compress, because the original may have fitted the topic's limit only in compressed form. Every client can
-        // read gzip.
-        let compression = Compression::of(Codec::Gzip);
-        let options = SenderOptions { acks: -1, compression, batch_bytes_max: bytes_max, timeout_ms: 30_000 };
-        Ok(Writer { sender: Sender::open(client.another(), topic, options)?, bytes_max, pending_bytes: 0 })
-    }
+fn open_writer(client: &Client, topic: &str) -> Result<Sender, Error> {
+    // Compress, because the original may have fitted the topic's limit only in compressed form. Every client can
+    // read gzip.
+    let compression = Compression::of(Codec::Gzip);
+    let options = SenderOptions { acks: -1, compression, batch_bytes_max: BATCH_BYTES, timeout_ms: 30_000 };
+    Sender::open(client.another(), topic, options)
+}
 
-    fn push(&mut self, partition: i32, record: &Owned) -> Result<(), Error> {
-        let headers: Vec<_> =
-            record.headers.iter().map(|(key, value)| (&key[..], value.as_deref())).collect();
-        let key = record.key.as_deref();
-        let value = record.value.as_deref();
-        let parts = headers.iter().flat_map(|(key, value)| [Some(*key), *value]).chain([key, value]);
-        let bytes = OVERHEAD_BYTES + parts.map(|part| 5 + part.map_or(0, <[u8]>::len)).sum::<usize>();
-        if self.pending_bytes + bytes > self.bytes_max {
-            self.flush()?;
-        }
-        self.pending_bytes += bytes;
-        // Use the current time. With its old timestamp, retention could delete the record before it is delivered.
-        self.sender.push(partition, NewRecord { timestamp: platform::now(), key, value, headers: &headers });
-        Ok(())
-    }
-
-    fn flush(&mut self) -> Result<(), Error> {
-        self.pending_bytes = 0;
-        self.sender.flush()
-    }
+fn push(sender: &mut Sender, partition: i32, record: &Owned) -> Result<(), Error> {
+    let headers: Vec<_> = record.headers.iter().map(|(key, value)| (&key[..], value.as_deref())).collect();
+    let key = record.key.as_deref();
+    let value = record.value.as_deref();
+    // Use the current time. With its old timestamp, retention could delete the record before it is delivered.
+    sender.push(partition, NewRecord { timestamp: platform::now(), key, value, headers: &headers })
 }
 
 /// Decides what to put back for a letter, given what its source offset holds.

@@ -88,15 +88,13 @@ pub fn write_catalog(client: &Client, lists: Vec<Vec<Record>>) -> Result<()> {
     let count = u32::try_from(sender.topic().partitions.len())?;
     let timestamp = env.now();
     for records in lists {
-        let mut is_full = false;
         for record in records {
             let PartitionId { topic_id, index, .. } = record.partition();
             let partition = metadata_partition(*topic_id, *index, count);
             let value = record.encode();
-            is_full |= sender
-                .push(partition.0, NewRecord { timestamp, value: Some(&value), ..NewRecord::default() });
+            sender.add(partition.0, NewRecord { timestamp, value: Some(&value), ..NewRecord::default() });
         }
-        if is_full {
+        if sender.pending_bytes >= SENDING.batch_bytes_max {
             sender.flush()?;
         }
     }

@@ -1,17 +1,21 @@
 //! Reading and writing the records of topics.
 
+mod batch;
 mod catalog;
 mod expression;
 mod fetch;
 mod internal;
 pub mod json;
+mod last;
 mod outcome;
 mod partitioner;
 mod patterns;
 mod position;
+mod reader;
 mod search;
 mod sender;
 mod times;
+mod transmit;
 mod whole;
 
 pub use catalog::{CatalogReader, write_catalog};
@@ -21,8 +25,9 @@ pub use fetch::{Fetched, fetch};
 pub(crate) use fetch::{fetch_one, first_timestamp};
 pub use internal::InternalRecord;
 pub use outcome::{Outcome, Outcomes};
-pub use partitioner::Partitioner;
+pub use partitioner::{Partitioner, partition_of, partitioner_named, schedule_partitioner};
 pub use position::{From, Position, Span, positions};
+pub use reader::Reader;
 pub use search::KeySearch;
-pub use sender::{Sender, SenderOptions};
+pub use sender::{Placement, Receipt, Sender, SenderOptions};
 pub use whole::read_to_end;

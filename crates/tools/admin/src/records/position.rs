@@ -4,6 +4,7 @@ use std::str::FromStr;
 
 use chronik_types::Millis;
 
+use super::last::starts_of_last;
 use crate::committed::Offsets;
 use crate::text::{is_number, time};
 use crate::{At, Client, Error, Isolation, Topic};
@@ -16,6 +17,8 @@ pub enum From {
     Offset(i64),
     /// This many offsets before the end of each partition.
     BeforeEnd(i64),
+    /// The first of the last this many records of each partition. Finding it needs Read on the topic.
+    Last(i64),
     /// The first record with a timestamp at or after this time.
     Time(Millis),
 }
@@ -31,13 +34,13 @@ impl FromStr for From {
             _ => {}
         }
         if let Some(back) = text.strip_prefix('-').and_then(number) {
-            return Ok(From::BeforeEnd(back));
+            return Ok(From::Last(back));
         }
         if let Some(offset) = number(text) {
             return Ok(From::Offset(offset));
         }
         time::moment(text).map(From::Time).map_err(|_| {
-            "write beginning, end, an offset, -N (N before the end), or a time: 2026-03-01T12:00, -1h, @MILLISECONDS"
+            "write beginning, end, an offset, -N (the last N records), or a time: 2026-03-01T12:00, -1h, @MILLISECONDS"
                 .into()
         })
     }
@@ -84,18 +87,20 @@ pub fn positions(
         })
         .collect();
     let mut find = |place: From| -> Result<Vec<i64>, Error> {
-        let by_time = match place {
-            From::Time(time) => client.offsets(topic, partitions, At::Timestamp(time.0), isolation)?,
-            _ => Vec::new(),
-        };
-        let offset = |(index, position): (usize, &Position)| match place {
-            From::Beginning => position.next,
-            From::End => position.end,
-            From::Offset(offset) => offset,
-            From::BeforeEnd(back) => position.end.saturating_sub(back).max(position.next),
-            From::Time(_) => by_time.get(index).and_then(|found| found.offset).unwrap_or(position.end),
-        };
-        Ok(positions.iter().enumerate().map(offset).collect())
+        let each = positions.iter();
+        Ok(match place {
+            From::Beginning => each.map(|position| position.next).collect(),
+            From::End => each.map(|position| position.end).collect(),
+            From::Offset(offset) => vec![offset; positions.len()],
+            From::BeforeEnd(back) => {
+                each.map(|position| position.end.saturating_sub(back).max(position.next)).collect()
+            }
+            From::Last(count) => starts_of_last(client, topic, &positions, count, isolation)?,
+            From::Time(time) => {
+                let found = client.offsets(topic, partitions, At::Timestamp(time.0), isolation)?;
+                each.zip(found).map(|(position, found)| found.offset.unwrap_or(position.end)).collect()
+            }
+        })
     };
     let from = find(span.from)?;
     let until = span.until.map(&mut find).transpose()?;
@@ -122,7 +127,7 @@ mod tests {
             ("latest", From::End),
             ("0", From::Offset(0)),
             ("5000000000", From::Offset(5_000_000_000)),
-            ("-10", From::BeforeEnd(10)),
+            ("-10", From::Last(10)),
             ("@1772323200000", From::Time(Millis(1_772_323_200_000))),
             ("2026-03-01", From::Time(Millis(1_772_323_200_000))),
         ] {

@@ -74,17 +74,10 @@ pub(super) fn restore_schemas(
         return Ok(());
     }
     let mut sender = Sender::open(target.client.another(), &name, SENDING)?;
-    let mut pending_bytes = 0;
     for Logged { timestamp_ms, record, .. } in &due {
-        // Flush before the limit is exceeded, because a large schema may fit only into a batch of its own.
-        if pending_bytes + record.bytes() > SENDING.batch_bytes_max {
-            sender.flush()?;
-            pending_bytes = 0;
-        }
-        pending_bytes += record.bytes();
         let key = Some(record.key.as_bytes());
         let value = record.value.as_deref().map(str::as_bytes);
-        sender.push(0, NewRecord { timestamp: Millis(*timestamp_ms), key, value, headers: &[] });
+        sender.push(0, NewRecord { timestamp: Millis(*timestamp_ms), key, value, headers: &[] })?;
     }
     Ok(sender.flush()?)
 }

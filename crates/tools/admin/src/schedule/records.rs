@@ -211,9 +211,7 @@ impl Schedule {
             let position = Position { due_ms: record.due_ms, offset: record.offset }.to_string();
             let headers = [(name.as_bytes(), Some(position.as_bytes()))];
             let request = NewRecord { timestamp: platform::now(), key: None, value: None, headers: &headers };
-            if sender.push(*partition, request) {
-                sender.flush()?;
-            }
+            sender.push(*partition, request)?;
         }
         sender.flush()
     }

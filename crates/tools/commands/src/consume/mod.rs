@@ -5,15 +5,15 @@
 
 mod decode;
 mod share;
+mod sources;
 
 use std::time::Duration;
 
 use anyhow::{Result, bail};
 use chronik_admin::group::{self, Kind, Offsets};
-use chronik_admin::records::{Expression, From, KeySearch, Position, Span, fetch, positions};
-use chronik_admin::schedule::StateRecords;
-use chronik_admin::text::time;
-use chronik_admin::{Client, Isolation, Topic, note, platform};
+use chronik_admin::records::{Expression, From, Position, Span};
+use chronik_admin::text::{escape, time};
+use chronik_admin::{Client, Error, Isolation, note, platform};
 use chronik_records::batch::Record;
 use chronik_types::SortedMap;
 use regex::bytes::Regex;
@@ -27,9 +27,12 @@ use crate::output::print::printable;
 use crate::output::record::{Layout, Place};
 use crate::terminal::progress::Progress;
 use decode::Decoding;
+use sources::{Source, discover};
 
 /// How long one round of fetches waits for records. It is split among the round's fetches.
 const WAIT: Duration = Duration::from_millis(500);
+/// The shortest pause between two searches for new topics and partitions.
+const DISCOVERY_PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -39,7 +42,8 @@ pub struct Arguments {
     /// Partitions to read, separated by commas [default: all]
     #[arg(long, short, value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..))]
     partition: Vec<i32>,
-    /// Where to start: beginning, end, an offset, -N (N before the end), or a time: 2026-03-01T12:00 (UTC), -1h, @MILLIS
+    /// Where to start: beginning, end, an offset, -N (the last N records of each partition), or a time:
+    /// 2026-03-01T12:00 (UTC), -1h, @MILLIS
     #[arg(long, default_value = "beginning", allow_hyphen_values = true, value_name = "PLACE")]
     from: From,
     /// Where to stop, if that is before the current end; takes the same values as --from
@@ -72,7 +76,8 @@ pub struct Arguments {
     /// Stop after this many records
     #[arg(long, short = 'n', value_name = "N")]
     max_messages: Option<u64>,
-    /// Keep waiting for new records [default: stop at the end offset from when reading started]
+    /// Keep waiting for new records, also of new partitions and of new topics that match [default: stop at the end
+    /// offset from when reading started]
     #[arg(long, short)]
     follow: bool,
     /// Wait for new records until none has arrived for this long, such as 10s
@@ -101,14 +106,12 @@ pub struct Arguments {
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let mut client = arguments.connect.client();
     let mut names = arguments.topics.clone();
-    if names.iter().any(|name| name.contains(['*', '?'])) {
+    if arguments.has_pattern() {
         names = matching(&names, &client.retry(Client::all_topics)?)?;
     }
     if let Some(group) = &arguments.share {
         return share::run(arguments, client, group, &names, printer);
     }
-    let isolation =
-        if arguments.read_committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted };
     let mut committed = Offsets::new();
     if let Some(group) = &arguments.group {
         if group::describe_if_exists(&mut client, group)?.is_some_and(|found| found.kind == Kind::Share) {
@@ -125,20 +128,17 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         if partitions.is_empty() {
             partitions = topic.partitions.iter().map(|partition| partition.index).collect();
         }
-        let positions = positions(&mut client, &topic, &partitions, &span, isolation)?;
+        let mut source = Source::new(arguments, topic.clone());
+        let positions = source.reader.assign(&mut client, topic, &partitions, &span)?;
         let reads_all_there_is =
             !arguments.follows() && arguments.group.is_none() && arguments.until.is_none();
         if reads_all_there_is && let Some(note) = empty_note(name, &positions) {
             note!("{note}");
         }
-        let search = arguments
-            .key
-            .as_deref()
-            .map(|key| KeySearch::new(vec![key.into()], if arguments.raw { None } else { Some(key) }));
-        sources.push(Source { topic, positions, search, hidden: StateRecords::default() });
+        sources.push(source);
     }
     let progress = if arguments.is_search() {
-        let positions = sources.iter().flat_map(|source| &source.positions);
+        let positions = sources.iter().flat_map(|source| &source.reader.positions);
         Progress::of_search(positions.map(|position| (position.end - position.next).max(0) as u64).sum())
     } else if printer.is_terminal() {
         Progress::hidden()
@@ -146,8 +146,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         Progress::new(None)
     };
     let left = arguments.max_messages.unwrap_or(u64::MAX);
-    let mut reader =
-        Reader { arguments, client, isolation, decoding: Decoding::new(arguments), left, progress };
+    let mut reader = Reading { arguments, client, decoding: Decoding::new(arguments), left, progress };
     let result = reader.run(&mut sources, printer);
     reader.progress.finish();
     let failure = arguments.expression.as_ref().and_then(Expression::failure);
@@ -177,41 +176,44 @@ fn empty_note(name: &str, positions: &[Position]) -> Option<String> {
     })
 }
 
-/// A topic being read, with the position in each partition.
-struct Source {
-    topic: Topic,
-    /// Sorted by partition.
-    positions: Vec<Position>,
-    /// The search for `--key`, if that was given.
-    search: Option<KeySearch>,
-    hidden: StateRecords,
-}
-
-fn find(positions: &[Position], partition: i32) -> Option<usize> {
-    positions.binary_search_by_key(&partition, |position| position.partition).ok()
-}
-
-struct Reader<'a> {
+struct Reading<'a> {
     arguments: &'a Arguments,
     client: Client,
-    isolation: Isolation,
     decoding: Decoding<'a>,
     /// How many records may still be printed.
     left: u64,
     progress: Progress,
 }
 
-impl Reader<'_> {
-    fn run(&mut self, sources: &mut [Source], printer: &mut Printer) -> Result<()> {
+impl Reading<'_> {
+    fn run(&mut self, sources: &mut Vec<Source>, printer: &mut Printer) -> Result<()> {
         let mut last_progress = platform::elapsed();
+        let mut discover_at = last_progress + DISCOVERY_PAUSE;
         while self.left > 0 {
+            let began = platform::elapsed();
+            if self.arguments.follows() && began >= discover_at {
+                discover(self.arguments, &mut self.client, sources)?;
+                // Listing a large cluster is slow, so it gets only a small share of the time.
+                let now = platform::elapsed();
+                discover_at = now + DISCOVERY_PAUSE.max(now.saturating_sub(began) * 20);
+            }
             let open = sources.iter().filter(|source| !self.wanted(source).is_empty()).count();
             if open == 0 {
-                break;
+                if !self.arguments.follows() {
+                    break;
+                }
+                platform::sleep(WAIT);
             }
             let mut offsets = SortedMap::new();
             for source in &mut *sources {
-                self.read(source, open, &mut offsets, printer)?;
+                let Err(error) = self.read(source, open, &mut offsets, printer) else { continue };
+                let is_deleted = matches!(error.downcast_ref::<Error>(), Some(Error::MissingTopic { .. }));
+                let name = &source.reader.topic.name;
+                if !is_deleted || !self.arguments.follows() || self.arguments.topics.contains(name) {
+                    return Err(error);
+                }
+                note!("warning: topic {name} was deleted");
+                source.reader.positions.clear();
             }
             // Flush after each round, so that the reader of a pipe sees records without waiting for a full buffer.
             printer.flush()?;
@@ -246,24 +248,26 @@ impl Reader<'_> {
         // Split the wait among the `open` topics. They are fetched in turn, so a long poll for one would delay the
         // others' records.
         let wait = WAIT / open as u32;
-        let all = if let Some(search) = &mut source.search {
-            let encoder =
-                &mut |identifier, key: &_| self.decoding.key_payloads(&source.topic.name, identifier, key);
-            search.fetch(&mut self.client, &source.topic, &mut wanted, (self.isolation, wait), encoder)?
-        } else {
-            fetch(&mut self.client, &source.topic, &wanted, self.isolation, wait)?
-        };
-        for moved in wanted {
-            let Some(at) = find(&source.positions, moved.partition) else { continue };
-            let skipped = moved.next - std::mem::replace(&mut source.positions[at], moved).next;
-            if skipped > 0 {
-                self.progress.add(0, if self.arguments.is_search() { skipped as u64 } else { 0 });
-                offsets.insert((source.topic.name.clone(), moved.partition), moved.next);
+        let Source { reader, search, hidden } = source;
+        let name = reader.topic.name.clone();
+        let all = if let Some(search) = search {
+            let encoder = &mut |identifier, key: &_| self.decoding.key_payloads(&name, identifier, key);
+            let all = reader.search(&mut self.client, search, &mut wanted, wait, encoder)?;
+            for moved in wanted {
+                let Some(at) = reader.index_of(moved.partition) else { continue };
+                let skipped = moved.next - std::mem::replace(&mut reader.positions[at], moved).next;
+                if skipped > 0 {
+                    self.progress.add(0, if self.arguments.is_search() { skipped as u64 } else { 0 });
+                    offsets.insert((name.clone(), moved.partition), moved.next);
+                }
             }
-        }
+            all
+        } else {
+            reader.fetch(&mut self.client, &wanted, wait)?
+        };
         for fetched in all {
-            let Some(at) = find(&source.positions, fetched.partition) else { continue };
-            let position = &mut source.positions[at];
+            let Some(at) = reader.index_of(fetched.partition) else { continue };
+            let position = &mut reader.positions[at];
             let before = position.next;
             let end = position.end;
             let left = self.left;
@@ -272,11 +276,11 @@ impl Reader<'_> {
                 if self.left == 0 || (!self.arguments.follows() && record.offset.0 >= end) {
                     return Ok(false);
                 }
-                if !self.arguments.raw && source.hidden.contains(&mut self.client, &source.topic, record) {
+                if !self.arguments.raw && hidden.contains(&mut self.client, &reader.topic, record) {
                     return Ok(true);
                 }
                 let place = Place {
-                    topic: &source.topic.name,
+                    topic: &name,
                     partition: fetched.partition,
                     timestamp_type,
                     delivery_count: None,
@@ -298,7 +302,7 @@ impl Reader<'_> {
                 self.progress.add(left - self.left, bytes);
             }
             if position.next > before {
-                offsets.insert((source.topic.name.clone(), position.partition), position.next);
+                offsets.insert((name.clone(), position.partition), position.next);
             }
         }
         Ok(())
@@ -307,11 +311,19 @@ impl Reader<'_> {
     /// Returns the partitions that are still to be fetched: all when following, otherwise those before their end.
     fn wanted(&self, source: &Source) -> Vec<Position> {
         let is_open = |position: &&Position| self.arguments.follows() || position.next < position.end;
-        source.positions.iter().filter(is_open).copied().collect()
+        source.reader.positions.iter().filter(is_open).copied().collect()
     }
 }
 
 impl Arguments {
+    fn isolation(&self) -> Isolation {
+        if self.read_committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted }
+    }
+
+    fn has_pattern(&self) -> bool {
+        self.topics.iter().any(|name| name.contains(['*', '?']))
+    }
+
     /// Returns whether reading continues past the end offset.
     fn follows(&self) -> bool {
         self.follow || self.idle_timeout.is_some()
@@ -327,6 +339,10 @@ impl Arguments {
         let has_key = self.key.as_ref().is_none_or(|key| record.key == Some(key.as_bytes()));
         let headers = record.headers.iter().flat_map(|header| [Some(header.key), header.value]);
         let mut parts = [record.key, record.value].into_iter().chain(headers).flatten();
-        has_key && self.grep.as_ref().is_none_or(|regex| parts.any(|part| regex.is_match(part)))
+        let is_in = |regex: &Regex, part: &[u8]| {
+            regex.is_match(part)
+                || escape::without_json_escapes(part).is_some_and(|plain| regex.is_match(&plain))
+        };
+        has_key && self.grep.as_ref().is_none_or(|regex| parts.any(|part| is_in(regex, part)))
     }
 }

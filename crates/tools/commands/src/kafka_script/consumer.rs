@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use chronik_admin::group::{self, Membership, Offsets};
-use chronik_admin::records::{From, Position, Span, fetch, positions};
-use chronik_admin::{Client, Isolation, Topic, note, platform};
+use chronik_admin::records::{From, Reader, Span};
+use chronik_admin::{Client, Isolation, note, platform};
 use chronik_records::batch::{Record, TimestampType};
 use chronik_types::SortedMap;
 use clap::{ArgGroup, Parser};
@@ -61,7 +61,7 @@ struct Consumer<'a> {
     isolation: Isolation,
     format: Properties,
     /// The topics that are being read, with the position in each partition.
-    sources: Vec<(Topic, Vec<Position>)>,
+    sources: Vec<Reader>,
     printed: u64,
 }
 
@@ -143,7 +143,7 @@ impl Consumer<'_> {
         if let Some(member) = &mut self.member {
             member.heartbeat(client, topics.iter().map(|topic| topic.name.as_str()))?;
         }
-        let former = std::mem::take(&mut self.sources);
+        let mut former = std::mem::take(&mut self.sources);
         for topic in topics {
             if !topic.error.is_retriable() {
                 chronik_admin::Error::check(format!("topic {}", topic.name), topic.error, None)?;
@@ -158,21 +158,20 @@ impl Consumer<'_> {
             }
             let has_leaders = wanted.iter().all(|index| topic.leader(*index).is_ok());
             let topic = if has_leaders { topic } else { client.topic(&topic.name, false)? };
-            let known = former.iter().filter(|(was, _)| was.id == topic.id).flat_map(|(_, known)| known);
-            let mut kept: Vec<Position> =
-                known.filter(|at| wanted.contains(&at.partition)).copied().collect();
-            wanted.retain(|index| kept.iter().all(|at| at.partition != *index));
-            if !wanted.is_empty() {
-                let committed = match &self.member {
-                    Some(member) => client.retry(|client| group::committed(client, &member.group))?,
-                    None => Offsets::new(),
-                };
-                let span = Span { from: self.from, until: None, committed: &committed };
-                let new = positions(client, &topic, &wanted, &span, self.isolation)?;
-                offsets.extend(new.iter().map(|at| ((topic.name.clone(), at.partition), at.next)));
-                kept.extend(new);
-            }
-            self.sources.push((topic, kept));
+            let mut reader = match former.iter().position(|reader| reader.topic.id == topic.id) {
+                Some(at) => former.swap_remove(at),
+                None => Reader::new(topic.clone(), self.isolation),
+            };
+            let committed = match &self.member {
+                Some(member) if !wanted.iter().all(|index| reader.reads(&topic, *index)) => {
+                    client.retry(|client| group::committed(client, &member.group))?
+                }
+                _ => Offsets::new(),
+            };
+            let span = Span { from: self.from, until: None, committed: &committed };
+            let new = reader.assign(client, topic, &wanted, &span)?;
+            offsets.extend(new.iter().map(|at| ((reader.topic.name.clone(), at.partition), at.next)));
+            self.sources.push(reader);
         }
         Ok(())
     }
@@ -183,11 +182,11 @@ impl Consumer<'_> {
             platform::sleep(REFRESH);
             return Ok(());
         };
-        for (topic, positions) in &mut self.sources {
-            for fetched in fetch(&mut self.client, topic, positions, self.isolation, wait)? {
-                let Some(at) = positions.iter_mut().find(|at| at.partition == fetched.partition) else {
-                    continue;
-                };
+        for reader in &mut self.sources {
+            let wanted = reader.positions.clone();
+            for fetched in reader.fetch(&mut self.client, &wanted, wait)? {
+                let Some(index) = reader.index_of(fetched.partition) else { continue };
+                let at = &mut reader.positions[index];
                 let before = at.next;
                 fetched.read(at, |time, record| {
                     if Some(self.printed) == self.arguments.max_messages {
@@ -197,7 +196,7 @@ impl Consumer<'_> {
                     printer.bytes(&line(&self.format, fetched.partition, time, record)).map(|()| true)
                 })?;
                 if at.next > before {
-                    offsets.insert((topic.name.clone(), at.partition), at.next);
+                    offsets.insert((reader.topic.name.clone(), at.partition), at.next);
                 }
             }
         }

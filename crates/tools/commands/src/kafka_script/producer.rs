@@ -4,7 +4,7 @@ use std::io::{self, BufRead, BufReader};
 
 use anyhow::{Context, Result, bail};
 use chronik_admin::platform;
-use chronik_admin::records::{Partitioner, Sender, SenderOptions};
+use chronik_admin::records::{Partitioner, Placement, Sender, SenderOptions};
 use chronik_records::batch::{Codec, Compression, NewRecord};
 use clap::Parser;
 
@@ -54,10 +54,10 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         timeout_ms: TIMEOUT.as_millis() as i32,
     };
     let mut sender = Sender::open(arguments.server.connect()?, &arguments.topic, options)?;
-    let mut partitioner = Partitioner::new(i32::try_from(sender.topic().partitions.len())?, None);
     let mut input = BufReader::with_capacity(1 << 20, io::stdin());
     let mut line = Vec::new();
-    for number in 1_u64.. {
+    let mut number = 0;
+    loop {
         if printer.is_terminal() {
             printer.bytes(b">")?;
             printer.flush()?;
@@ -67,42 +67,48 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
             break;
         }
         let text = String::from_utf8_lossy(&line);
-        match push(&format, text.trim_end_matches(['\n', '\r']), &mut partitioner, &mut sender) {
-            Ok(is_full) if is_full || arguments.sync || !input.buffer().contains(&b'\n') => {
+        let text = text.strip_suffix('\n').unwrap_or(&text);
+        // In Java, a lone CR also ends a line.
+        for line in text.strip_suffix('\r').unwrap_or(text).split('\r') {
+            number += 1;
+            let pushed = push(&format, number, line, &mut sender);
+            if pushed.is_err() || arguments.sync {
                 sender.flush()?;
-                partitioner.rotate();
             }
-            Ok(_) => {}
-            Err(error) => {
-                sender.flush()?;
-                return Err(error.context(format!("line {number}")));
-            }
+            pushed?;
+        }
+        if !input.buffer().contains(&b'\n') {
+            sender.flush()?;
         }
     }
-    Ok(())
+    Ok(sender.flush()?)
 }
 
-/// Adds the record of a line. Returns whether its batch is full.
-fn push(format: &Properties, line: &str, partitioner: &mut Partitioner, sender: &mut Sender) -> Result<bool> {
+/// Adds the record of a line.
+fn push(format: &Properties, number: u64, line: &str, sender: &mut Sender) -> Result<()> {
+    let at = || format!("line {number}");
     let mut rest = line;
     let mut headers = Vec::new();
     if format.is_on("parse.headers", false)
-        && let Some(all) = cut(format, &mut rest, "headers.delimiter", "\t")?
+        && let Some(all) = cut(format, &mut rest, "headers.delimiter", "\t").with_context(at)?
         && Some(all) != format.get("null.marker")
     {
         for mut header in all.split(format.get("headers.separator").unwrap_or(",")) {
-            headers.push(match cut(format, &mut header, "headers.key.separator", ":")? {
+            headers.push(match cut(format, &mut header, "headers.key.separator", ":").with_context(at)? {
                 Some(key) => (key.as_bytes(), unless_null(format, header)),
                 None => (header.as_bytes(), None),
             });
         }
     }
-    let key =
-        if format.is_on("parse.key", false) { cut(format, &mut rest, "key.separator", "\t")? } else { None };
+    let key = if format.is_on("parse.key", false) {
+        cut(format, &mut rest, "key.separator", "\t").with_context(at)?
+    } else {
+        None
+    };
     let key = key.and_then(|key| unless_null(format, key));
     let record =
         NewRecord { timestamp: platform::now(), key, value: unless_null(format, rest), headers: &headers };
-    Ok(sender.push(partitioner.partition(key), record))
+    Ok(sender.send(number, Placement::ByKey(Partitioner::Murmur2), record)?)
 }
 
 /// Removes the text up to a separator from `rest`, and returns it. The separator is the value of the property `key`, or

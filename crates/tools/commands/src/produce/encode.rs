@@ -66,12 +66,24 @@ impl Encoder {
         Ok(Encoder { part, schema, message, frame, is_in_header })
     }
 
-    /// Encodes the JSON in the record's key or value in place. A null is left as it is.
-    pub fn encode(&self, record: &mut Parts) -> Result<(), String> {
+    /// Encodes the JSON in the record's key or value in place. A null is left as it is. If the record is from an
+    /// `exported` line that has its decoded form, that is encoded instead.
+    pub fn encode(&self, record: &mut Parts, exported: Option<&Json>) -> Result<(), String> {
         let Some(text) = self.part.of(&mut record.key, &mut record.value) else { return Ok(()) };
         let name = self.part.name();
-        let json = Json::parse(&String::from_utf8_lossy(text))
-            .map_err(|error| format!("the {name} is not JSON: {error}"))?;
+        let parsed;
+        let json = if let Some(decoded) =
+            exported.and_then(|line| line.get(self.part.of("decodedKey", "decodedValue")))
+        {
+            // This header names the old schema, and readers would prefer it to the new id.
+            record.headers.retain(|(key, _)| key != self.part.header().as_bytes());
+            decoded
+        } else {
+            let source = str::from_utf8(text)
+                .map_err(|_| format!("the {name} is not UTF-8 text, so it is not JSON"))?;
+            parsed = Json::parse(source).map_err(|error| format!("the {name} is not JSON: {error}"))?;
+            &parsed
+        };
         text.clear();
         if self.is_in_header {
             record.headers.push((self.part.header().into(), Some(self.frame.clone())));
@@ -79,7 +91,7 @@ impl Encoder {
             text.extend(&self.frame);
         }
         self.schema
-            .encode(&self.message, &json, text)
+            .encode(&self.message, json, text)
             .map_err(|error| format!("the {name} does not match its schema: {error}"))
     }
 }

@@ -12,8 +12,10 @@ use chronik_schema::{Json, Schema};
 use super::Arguments;
 use super::json::Parts;
 
-const ADVICE: &str = "Copy the schemas first, with `chronik schema export` and `chronik schema import`; or encode the \
-                      decoded records anew with --value-schema; or write the bytes as they are with --skip-schema-check";
+const ADVICE: &str = "If this registry does not use those ids, copy the schemas first, with `chronik schema export` \
+                      and `chronik schema import`. Otherwise register the schema here, and encode the records anew \
+                      with --value-schema latest (--key-schema for keys). --skip-schema-check writes the bytes as \
+                      they are";
 
 pub struct Check<'a> {
     arguments: &'a Arguments,
@@ -27,15 +29,14 @@ impl<'a> Check<'a> {
         Check { arguments, registry: None, decoder: Decoder::default() }
     }
 
-    /// Checks the record that was read from `line`.
+    /// Checks the record that was read from the line `exported`.
     ///
     /// # Errors
     /// This cluster's registry would decode the record differently, or not at all.
-    pub fn run(&mut self, line: &[u8], record: &Parts) -> Result<()> {
-        if !record.was_decoded || self.arguments.skip_schema_check {
+    pub fn run(&mut self, exported: &Json, record: &Parts) -> Result<()> {
+        if self.arguments.skip_schema_check {
             return Ok(());
         }
-        let exported = Json::parse(&String::from_utf8_lossy(line))?;
         for part in [Part::Key, Part::Value] {
             let is_encoded_anew = part.of(&self.arguments.key_schema, &self.arguments.value_schema).is_some();
             if !is_encoded_anew && let Some(before) = exported.get(part.of("decodedKey", "decodedValue")) {

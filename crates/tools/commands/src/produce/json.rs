@@ -1,6 +1,6 @@
 //! Parses records in the format of `chronik consume -o json`, so that consumed records can be produced again.
 //!
-//! Only the key, value, headers and timestamp are written. [`super::exported`] checks the decoded fields.
+//! Only the partition, key, value, headers and timestamp are used. [`super::exported`] checks the decoded fields.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -15,7 +15,8 @@ use serde::de::IgnoredAny;
 #[allow(dead_code, reason = "fields that are accepted, but not written")]
 pub struct Document {
     topic: Option<IgnoredAny>,
-    partition: Option<IgnoredAny>,
+    partition: Option<i32>,
+    delivery_count: Option<IgnoredAny>,
     offset: Option<IgnoredAny>,
     timestamp_type: Option<IgnoredAny>,
     key_schema: Option<IgnoredAny>,
@@ -46,6 +47,7 @@ enum Bytes {
 /// The record's parts; `None` is null.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Parts {
+    pub partition: Option<i32>,
     pub key: Option<Vec<u8>>,
     pub value: Option<Vec<u8>>,
     pub headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
@@ -58,6 +60,7 @@ pub struct Parts {
 impl From<super::input::Record<'_>> for Parts {
     fn from(record: super::input::Record<'_>) -> Parts {
         Parts {
+            partition: None,
             key: record.key.map(Vec::from),
             value: record.value.map(Vec::from),
             headers: Vec::new(),
@@ -86,11 +89,19 @@ pub fn parts(line: &[u8]) -> Result<Parts, String> {
     let read = |bytes: Option<Bytes>| bytes.map(Bytes::read).transpose();
     let header = |header: Header| Ok((header.key.read()?, read(header.value)?));
     Ok(Parts {
+        partition: document.partition,
         key: read(document.key)?,
         value: read(document.value)?,
         headers: document.headers.into_iter().map(header).collect::<Result<_, String>>()?,
         timestamp: document.timestamp.filter(|timestamp| *timestamp >= 0).map(Millis),
-        was_decoded: document.decoded_key.is_some() || document.decoded_value.is_some(),
+        was_decoded: [
+            document.key_schema,
+            document.decoded_key,
+            document.value_schema,
+            document.decoded_value,
+        ]
+        .iter()
+        .any(Option::is_some),
     })
 }
 
@@ -106,6 +117,7 @@ mod tests {
             "headers":[{"key":"a","value":{"base64":"/w=="}},{"key":"b","value":null}]}"#;
         let headers = vec![(b"a".to_vec(), Some(vec![0xff])), (b"b".to_vec(), None)];
         let expected = Parts {
+            partition: Some(2),
             key: Some(b"k".to_vec()),
             value: None,
             headers,

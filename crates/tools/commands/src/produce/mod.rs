@@ -5,19 +5,23 @@ mod encode;
 mod exported;
 mod input;
 mod json;
+mod placement;
+mod report;
 
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, anyhow, bail};
-use chronik_admin::records::{Partitioner, Sender, SenderOptions};
-use chronik_admin::text::size;
-use chronik_admin::{Error, platform};
+use chronik_admin::platform;
+use chronik_admin::records::{Partitioner, Sender, SenderOptions, schedule_partitioner};
+use chronik_admin::text::{escape, size};
 use chronik_records::batch::{Codec, Compression, NewRecord};
+use chronik_schema::Json;
 use serde_json::json;
 
 use delivery::Delivery;
 use encode::Encoder;
-use input::{Format, Lines};
+use input::{Format, Framing, Lines};
+use placement::{Line, Placing};
 
 use crate::Printer;
 use crate::options::candidates::topics;
@@ -33,15 +37,18 @@ pub struct Arguments {
     /// Read this file instead of stdin, one record per line
     #[arg(long, short)]
     file: Option<PathBuf>,
-    /// Each line is a record as `consume -o json` prints it, with its key, headers and timestamp
+    /// Each line is a record as `consume -o json` prints it, with its partition, key, headers and timestamp
     #[arg(long, conflicts_with_all = ["key_separator", "null"])]
     json: bool,
     /// With --json: write a record even if this cluster's registry would not decode it as the line says
     #[arg(long, requires = "json")]
     skip_schema_check: bool,
     /// Text between key and value in a line; without it, records have no key
-    #[arg(long, short, value_name = "TEXT")]
+    #[arg(long, short, value_name = "TEXT", value_parser = escape::expand)]
     key_separator: Option<String>,
+    /// Text that ends a record, such as '\r' or '\0' [default: LF or CRLF]
+    #[arg(long, short = 'D', value_name = "TEXT", value_parser = escape::expand)]
+    record_separator: Option<String>,
     /// A value equal to this text is null (a tombstone)
     #[arg(long, value_name = "TEXT")]
     null: Option<String>,
@@ -63,16 +70,15 @@ pub struct Arguments {
     header: Vec<(String, String)>,
     #[command(flatten)]
     delivery: Delivery,
-    /// Write to this partition only [default: by key hash, or round-robin without a key]
-    #[arg(long, short, value_parser = clap::value_parser!(i32).range(0..))]
-    partition: Option<i32>,
+    #[command(flatten)]
+    placing: Placing,
     /// Which replicas must acknowledge a record
     #[arg(long, value_enum, default_value_t = Acks::All)]
     acks: Acks,
     /// Compression of batches
     #[arg(long, short, value_parser = codec, default_value = "none", value_name = "none|gzip|snappy|lz4|zstd")]
     compression: Compression,
-    /// Send a batch when it holds this many bytes
+    /// The most bytes in a batch; a larger record is sent alone
     #[arg(long, default_value = "500kB", value_name = "SIZE", value_parser = batch_size)]
     batch_bytes: usize,
     #[command(flatten)]
@@ -111,14 +117,21 @@ fn codec(name: &str) -> Result<Compression, String> {
 }
 
 /// # Errors
-/// The input cannot be read or encoded, or a write fails. The error then says how many records were written.
+/// The input cannot be read or encoded, or a write fails. The error then says which lines are stored.
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     if arguments.key_separator.as_ref().is_some_and(String::is_empty) {
         bail!("the key separator is empty; leave it out to write records without keys");
     }
+    if arguments.record_separator.as_ref().is_some_and(String::is_empty) {
+        bail!("the record separator is empty; leave it out to write one record per line");
+    }
+    let framing = Framing {
+        is_text: arguments.is_text(),
+        separator: arguments.record_separator.clone().map(String::into_bytes),
+    };
     let (mut lines, bytes_total) = match &arguments.file {
-        Some(path) => Lines::file(path).map(|(lines, size)| (lines, Some(size)))?,
-        None => (Lines::stdin(), None),
+        Some(path) => Lines::file(path, framing).map(|(lines, size)| (lines, Some(size)))?,
+        None => (Lines::stdin(framing), None),
     };
     let connect = arguments.connect.options();
     let options = SenderOptions {
@@ -133,18 +146,17 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     };
     let target = arguments.delivery.target(&arguments.connect, &arguments.topic)?;
     let encoders = Encoder::all(arguments, target.as_ref().unwrap_or(&arguments.topic))?;
-    let mut sender = Sender::open(arguments.connect.client(), &arguments.topic, options)?;
+    let mut client = arguments.connect.client();
+    let usual =
+        target.is_some().then(|| schedule_partitioner(&mut client, &arguments.topic).unwrap_or_default());
+    let mut sender = Sender::open(client, &arguments.topic, options)?;
     let mut progress = Progress::new(bytes_total);
-    let result = produce(arguments, &encoders, &mut lines, &mut sender, &mut progress);
+    let result = produce(arguments, &encoders, usual, &mut lines, &mut sender, &mut progress);
     let took = progress.finish();
     if let Err(error) = result {
-        let is_unknown = error.downcast_ref::<Error>().is_some_and(Error::is_outcome_unknown);
-        let written = match sender.written.values().map(|written| written.records).sum::<u64>() {
-            0 if is_unknown => "no record was confirmed, but the last ones may have been written".to_owned(),
-            0 => "nothing was written".to_owned(),
-            records if is_unknown => format!("{records} records were written, and later ones may have been"),
-            records => format!("only the first {records} records were written"),
-        };
+        let is_untouched = sender.written.is_empty() && sender.receipt.unknown.is_empty();
+        let written =
+            if is_untouched { "nothing was written".to_owned() } else { report::describe(&sender.receipt) };
         return Err(error.context(written));
     }
     printer.document(&summary(&sender, &progress))?;
@@ -160,15 +172,24 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     ))
 }
 
+impl Arguments {
+    /// Returns whether the input is JSON, in whole or in part. Other input is bytes.
+    fn is_text(&self) -> bool {
+        self.json || self.key_schema.is_some() || self.value_schema.is_some()
+    }
+}
+
+/// Writes the records of `lines`. `usual` is the hash that the topic itself asks for.
 fn produce(
     arguments: &Arguments,
     encoders: &[Encoder],
+    usual: Option<Partitioner>,
     lines: &mut Lines,
     sender: &mut Sender,
     progress: &mut Progress,
 ) -> Result<()> {
     let format = Format {
-        key_separator: arguments.key_separator.as_ref().map(|text| unescape(text).into_bytes()),
+        key_separator: arguments.key_separator.clone().map(String::into_bytes),
         null: arguments.null.as_ref().map(|text| text.clone().into_bytes()),
     };
     let delivery = arguments.delivery.headers();
@@ -176,53 +197,80 @@ fn produce(
     let all = own.chain(delivery.iter().map(|(key, value)| (*key, value)));
     let headers: Vec<(&[u8], Option<&[u8]>)> =
         all.map(|(key, value)| (key.as_bytes(), Some(value.as_bytes()))).collect();
-    let count = i32::try_from(sender.topic().partitions.len()).unwrap_or(i32::MAX);
-    let mut partitioner = Partitioner::new(count.max(1), arguments.partition);
     let mut check = exported::Check::new(arguments);
+    let is_text = arguments.is_text();
+    // Returns whether a line cannot be a record only because it is empty.
+    let is_blank = |line: &[u8]| match (&format.key_separator, is_text) {
+        (Some(_), _) => line.is_empty(),
+        (None, true) => line.trim_ascii().is_empty() && format.null.as_deref() != Some(line),
+        (None, false) => false,
+    };
+    let send =
+        |sender: &mut Sender, number: u64, partition: Option<i32>, record: NewRecord<'_>| -> Result<()> {
+            sender.refresh();
+            let line = Line { partition, deleted_key: record.key.filter(|_| record.value.is_none()) };
+            let placement =
+                arguments.placing.place(line, &arguments.topic, sender.topic().partitions.len(), usual);
+            Ok(sender.send(number, placement.with_context(|| format!("line {number}"))?, record)?)
+        };
     loop {
+        if lines.may_wait() {
+            sender.flush()?;
+        }
         let Some((number, line)) = lines.next()? else { break };
+        if is_blank(line) {
+            continue;
+        }
         if arguments.delivery.has_id() && progress.records() > 0 {
             bail!("line {number}: --deliver-id names one record, and this one would replace it");
         }
-        let is_full = if arguments.json || !encoders.is_empty() {
-            let parts = if arguments.json {
-                json::parts(line)
-            } else {
-                format.record(line).map(json::Parts::from).map_err(str::to_owned)
-            };
-            let encode = |mut parts| {
-                encoders.iter().try_for_each(|encoder| encoder.encode(&mut parts)).map(|()| parts)
-            };
-            let parts = parts.and_then(encode).map_err(|reason| anyhow!("line {number}: {reason}"))?;
-            check.run(line, &parts).with_context(|| format!("line {number}"))?;
+        if is_text {
+            let parts = encoded(arguments, &format, encoders, &mut check, line)
+                .with_context(|| format!("line {number}"))?;
             let own = parts.headers.iter().map(|(key, value)| (key.as_slice(), value.as_deref()));
             let headers: Vec<_> = own.chain(headers.iter().copied()).collect();
             let key = parts.key.as_deref();
             let value = parts.value.as_deref();
             let timestamp = parts.timestamp.unwrap_or_else(platform::now);
-            sender.push(partitioner.partition(key), NewRecord { timestamp, key, value, headers: &headers })
+            send(sender, number, parts.partition, NewRecord { timestamp, key, value, headers: &headers })?;
         } else {
-            let record = format.record(line).map_err(|reason| anyhow!("line {number}: {reason}"))?;
-            let new = NewRecord {
-                timestamp: platform::now(),
-                key: record.key,
-                value: record.value,
-                headers: &headers,
-            };
-            sender.push(partitioner.partition(record.key), new)
-        };
-        progress.add(1, line.len() as u64 + 1);
-        if is_full || lines.may_wait() {
-            sender.flush()?;
-            partitioner.rotate();
+            let input::Record { key, value } =
+                format.record(line).map_err(|reason| anyhow!("line {number}: {reason}"))?;
+            send(
+                sender,
+                number,
+                None,
+                NewRecord { timestamp: platform::now(), key, value, headers: &headers },
+            )?;
         }
+        progress.add(1, line.len() as u64 + 1);
     }
     Ok(sender.flush()?)
 }
 
-/// Expands the escapes `\t`, `\n` and `\\` in a command-line argument.
-fn unescape(text: &str) -> String {
-    text.replace("\\\\", "\u{0}").replace("\\t", "\t").replace("\\n", "\n").replace('\u{0}', "\\")
+/// Parses a line of text, and encodes its key and value with their schemas.
+fn encoded(
+    arguments: &Arguments,
+    format: &Format,
+    encoders: &[Encoder],
+    check: &mut exported::Check<'_>,
+    line: &[u8],
+) -> Result<json::Parts> {
+    let parts = if arguments.json {
+        json::parts(line)
+    } else {
+        format.record(line).map(json::Parts::from).map_err(str::to_owned)
+    };
+    let mut parts = parts.map_err(anyhow::Error::msg)?;
+    let needs_decoded = parts.was_decoded && !(arguments.skip_schema_check && encoders.is_empty());
+    let exported = if needs_decoded { Some(Json::parse(str::from_utf8(line)?)?) } else { None };
+    for encoder in encoders {
+        encoder.encode(&mut parts, exported.as_ref()).map_err(anyhow::Error::msg)?;
+    }
+    if let Some(exported) = &exported {
+        check.run(exported, &parts)?;
+    }
+    Ok(parts)
 }
 
 fn summary(sender: &Sender, progress: &Progress) -> serde_json::Value {
@@ -244,7 +292,7 @@ fn summary(sender: &Sender, progress: &Progress) -> serde_json::Value {
 
 #[cfg(test)]
 mod tests {
-    use super::{codec, header, unescape};
+    use super::{codec, header};
 
     #[test]
     fn options_are_read_as_written() {
@@ -252,6 +300,5 @@ mod tests {
         assert!(header("a").is_err());
         assert!(codec("zstd").is_ok());
         assert!(codec("brotli").is_err());
-        assert_eq!(unescape(r"a\tb\\t"), "a\tb\\t");
     }
 }

@@ -53,10 +53,7 @@ pub fn replay(mut client: Client, topic: &str, found: &[Truncated]) -> Result<u6
             let headers = &rewrite.headers(record);
             let new = NewRecord { timestamp: record.timestamp, key: record.key, value, headers };
             total += 1;
-            if sender.push(one.partition, new) {
-                sender.flush()?;
-            }
-            Ok(())
+            Ok(sender.push(one.partition, new)?)
         });
         written.and_then(|()| Ok(sender.flush()?)).with_context(|| {
             format!("some records may already have been written to {topic}: at most {total}")

@@ -19,8 +19,8 @@ pub struct Arguments {
     /// The topic
     #[arg(add = topics())]
     topic: String,
-    /// The first record to keep: an offset, -N (keeps the last N), a time such as -7d or 2026-03-01T12:00 (UTC), or
-    /// end (keeps none)
+    /// The first record to keep: an offset, -N (keeps the last N) to count committed records in each partition, a time
+    /// such as -7d or 2026-03-01T12:00 (UTC), or end (keeps none)
     #[arg(long, allow_hyphen_values = true, value_name = "PLACE")]
     before: From,
     /// Partitions to trim, separated by commas [default: all]
@@ -40,7 +40,10 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     }
     indexes.retain(|index| arguments.partition.is_empty() || arguments.partition.contains(index));
     let span = Span { from: From::Beginning, until: Some(arguments.before), committed: &Offsets::new() };
-    let mut doomed = positions(&mut client, &topic, &indexes, &span, Isolation::ReadUncommitted)?;
+    // Aborted and open records must not count among those that are kept: some consumers never get them.
+    let counts_records = matches!(arguments.before, From::Last(_));
+    let isolation = if counts_records { Isolation::ReadCommitted } else { Isolation::ReadUncommitted };
+    let mut doomed = positions(&mut client, &topic, &indexes, &span, isolation)?;
     for range in &mut doomed {
         if let From::Offset(offset) = arguments.before
             && offset > range.end

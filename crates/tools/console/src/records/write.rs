@@ -4,7 +4,7 @@
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use axum::http::StatusCode;
-use chronik_admin::records::{Partitioner, Sender, SenderOptions};
+use chronik_admin::records::{Partitioner, Sender, SenderOptions, partition_of, schedule_partitioner};
 use chronik_admin::schedule::Schedule;
 use chronik_admin::schemas::pretty;
 use chronik_admin::text::format_error;
@@ -134,7 +134,7 @@ impl Target {
     }
 
     /// Writes the record in the form. Returns its partition and, if the broker reports it, its offset.
-    fn send(&self, visit: &Visit, client: Client) -> Result<(i32, Option<i64>)> {
+    fn send(&self, visit: &Visit, mut client: Client) -> Result<(i32, Option<i64>)> {
         let key = self.encode(visit, Part::Key)?;
         let value = self.encode(visit, Part::Value)?;
         let due = delivery::headers(visit)?;
@@ -169,11 +169,20 @@ impl Target {
         let same = original
             .filter(|original| original.piece(Part::Key).bytes == key)
             .map(|original| original.partition);
-        let fixed = visit
-            .number("partition")?
-            .or(same)
-            .or_else(|| key.is_none().then(|| rand::random_range(0..count)));
-        let partition = Partitioner::new(count, fixed).partition(key.as_deref());
+        let partition = match (visit.number::<i32>("partition")?.or(same), &key) {
+            (Some(partition), _) => partition,
+            (None, None) => rand::random_range(0..count),
+            (None, Some(key)) if self.delivers_to.is_some() => partition_of(
+                schedule_partitioner(&mut client, &self.topic.name).unwrap_or_default(),
+                key,
+                count,
+            ),
+            (None, Some(_)) if value.is_none() && count > 1 => bail!(
+                "A tombstone deletes its key only in its own partition, and clients hash keys differently. Search the \
+                 topic for the key, and enter the partition of its records."
+            ),
+            (None, Some(key)) => partition_of(Partitioner::Murmur2, key, count),
+        };
         self.topic.leader(partition)?;
         let timeout_ms = REQUEST_TIMEOUT.as_millis() as i32 / 2;
         let options =
@@ -185,7 +194,7 @@ impl Target {
             value: value.as_deref(),
             headers: &headers,
         };
-        sender.push(partition, record);
+        sender.push(partition, record)?;
         sender.flush()?;
         Ok((partition, sender.written.get(&partition).and_then(|written| Some(written.offsets?.0))))
     }

@@ -143,12 +143,10 @@ pub(super) fn write(client: &Client, count: i32) -> Result<()> {
     let mut sender = Sender::open(client.another(), TOPIC, SENDING)?;
     for at in 0..count {
         let value = env.random().to_be_bytes();
-        if sender.push(
+        sender.push(
             at % PARTITIONS,
             NewRecord { timestamp: env.now(), value: Some(&value), ..NewRecord::default() },
-        ) {
-            sender.flush()?;
-        }
+        )?;
     }
     Ok(sender.flush()?)
 }
