@@ -19,6 +19,7 @@ mod mistakes;
 mod node;
 mod offsets;
 mod queues;
+mod records;
 mod rights;
 mod salvage;
 mod samples;

@@ -1,0 +1,97 @@
+"""`chronik produce` and `consume`, judged by kcat: the same seeded input must give the same records."""
+
+import shlex
+import subprocess
+
+import pytest
+from confluent_kafka import Producer
+
+from harness import install, proc
+from harness.client import unique
+from harness.tools import chronik
+
+
+def run(broker, line, **process):
+    return chronik(*shlex.split(line), "-b", broker.bootstrap, **process)
+
+
+def kcat(broker, line, **process):
+    return proc.run([install.kcat(), "-b", broker.bootstrap, "-m", 60, *shlex.split(line)], **process)
+
+
+def create(broker, options):
+    topic = unique("records")
+    run(broker, f"topic create {topic} {options}")
+    return topic
+
+
+def records(broker, topic, options="-o beginning"):
+    """Returns each record's partition, key and value, as kcat reads them. A partition's records keep their order."""
+    lines = kcat(broker, rf"-C -t {topic} -e -q -f '%p %k %s\n' {options}").splitlines()
+    return sorted(lines, key=lambda line: line.split()[0])
+
+
+def keyed(rng, count, size_max):
+    return "".join(f"k{rng.randrange(1000)}:{at}{'x' * rng.randrange(size_max)}\n" for at in range(count))
+
+
+def assert_writes_as_kcat(broker, lines, options, ours="crc32", theirs="consistent"):
+    written, judge = create(broker, options), create(broker, options)
+    run(broker, f"produce {written} -k : --partitioner {ours}", stdin=lines)
+    kcat(broker, f"-P -t {judge} -K : -X partitioner={theirs} -X batch.size=10000 -X enable.idempotence=true",
+         stdin=lines)
+    assert records(broker, written) == records(broker, judge)
+    assert len(records(broker, written)) == lines.count("\n")
+
+
+def test_keys_land_where_librdkafka_puts_them(broker, rng):
+    assert_writes_as_kcat(broker, keyed(rng, 200, 20), "-p 5")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("partitioner", ["murmur2", "fnv1a"])
+def test_other_hashes_and_a_small_limit(broker, rng, partitioner):
+    assert_writes_as_kcat(broker, keyed(rng, 500, 8000), "-p 3 -c max.message.bytes=20000", partitioner, partitioner)
+
+
+@pytest.mark.long
+def test_a_quota_that_outlasts_the_timeout_only_slows_the_producer(servers, rng):
+    broker = servers.broker().start()
+    topic, lines = create(broker, "-p 1"), keyed(rng, 3000, 400)
+    run(broker, "quota set producer_byte_rate=20000 --client-id chronik-cli")
+    run(broker, f"produce {topic} -k : --timeout 5s", stdin=lines)
+    assert records(broker, topic) == ["0 " + line.replace(":", " ") for line in lines.splitlines()]
+
+
+@pytest.mark.long
+def test_the_last_records_of_a_transactional_topic(broker, rng):
+    topic = create(broker, "-p 1")
+    producer = Producer({"bootstrap.servers": broker.bootstrap, "transactional.id": topic, "log_level": 0})
+    producer.init_transactions()
+    for at in range(20):
+        producer.begin_transaction()
+        producer.produce(topic, str(at), "k")
+        producer.flush()
+        (producer.commit_transaction if at < 5 or rng.random() < 0.5 else producer.abort_transaction)()
+    proc.wait_until("the last marker", lambda: '"endOffset": 40' in run(broker, f"topic describe {topic} -o json"))
+    last = records(broker, topic)[-4:]
+    assert run(broker, rf"consume {topic} --read-committed --from -4 --format '%p %k %s\n'").splitlines() == last
+    run(broker, f"topic trim {topic} --before -4 --execute")
+    assert records(broker, topic) == last
+
+
+@pytest.mark.long
+def test_a_reader_goes_on_after_retention_and_into_new_partitions(broker, rng):
+    topic = create(broker, "-p 1")
+    kcat(broker, f"-P -t {topic} -K :", stdin=keyed(rng, 4000, 10_000))
+    reader = proc.spawn([install.chronik_binary(), "consume", topic, "--idle-timeout", "10s", "--format",
+                         r"%p %k %s\n", "-b", broker.bootstrap], stdout=subprocess.PIPE)
+    # The reader blocks on the full pipe, within its first fetch.
+    reader.stdout.readline()
+    run(broker, f"topic trim {topic} --before -10 --execute")
+    run(broker, f"topic alter {topic} --partitions 2")
+    proc.wait_until("the new partition", lambda: "partition 1," in kcat(broker, f"-L -t {topic}"))
+    kcat(broker, f"-P -t {topic} -p 1 -K :", stdin=keyed(rng, 10, 20))
+    printed = reader.stdout.read().decode().splitlines()
+    assert reader.wait() == 0
+    assert sorted(printed, key=lambda line: line.split()[0])[-20:] == records(broker, topic)
