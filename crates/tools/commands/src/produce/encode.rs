@@ -81,7 +81,7 @@ impl Encoder {
         } else {
             let source = str::from_utf8(text)
                 .map_err(|_| format!("the {name} is not UTF-8 text, so it is not JSON"))?;
-            parsed = Json::parse(source).map_err(|error| format!("the {name} is not JSON: {error}"))?;
+            parsed = Json::parse_exact(source).map_err(|error| format!("the {name} is not JSON: {error}"))?;
             &parsed
         };
         text.clear();

@@ -263,7 +263,7 @@ fn encoded(
     };
     let mut parts = parts.map_err(anyhow::Error::msg)?;
     let needs_decoded = parts.was_decoded && !(arguments.skip_schema_check && encoders.is_empty());
-    let exported = if needs_decoded { Some(Json::parse(str::from_utf8(line)?)?) } else { None };
+    let exported = if needs_decoded { Some(Json::parse_exact(str::from_utf8(line)?)?) } else { None };
     for encoder in encoders {
         encoder.encode(&mut parts, exported.as_ref()).map_err(anyhow::Error::msg)?;
     }
