@@ -14,7 +14,7 @@ pub enum Unreadable {
 impl fmt::Display for Unreadable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Unreadable::Utf16 => "the file is in UTF-16; save it as UTF-8",
+            Unreadable::Utf16 => "the file is in UTF-16, or is no text; save it as UTF-8",
             Unreadable::NotUtf8 => "the file is not valid UTF-8 text; save it as UTF-8",
         })
     }
@@ -25,14 +25,9 @@ impl std::error::Error for Unreadable {}
 /// Returns a file's bytes without a UTF-8 byte order mark.
 ///
 /// # Errors
-/// The file has a mark of UTF-16, or two Latin characters in a row as UTF-16 writes them.
+/// The file has a mark of UTF-16, or a zero byte, which no text in another encoding has.
 pub fn without_mark(bytes: &[u8]) -> Result<&[u8], Unreadable> {
-    let is_marked = matches!(bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
-    if is_marked
-        || bytes
-            .windows(4)
-            .any(|four| matches!(four, [1..=0xff, 0, 1..=0xff, 0] | [0, 1..=0xff, 0, 1..=0xff]))
-    {
+    if matches!(bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) || bytes.contains(&0) {
         return Err(Unreadable::Utf16);
     }
     Ok(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes))

@@ -42,12 +42,15 @@ impl fmt::Display for Malformed {
 /// may then mean that character, or rely on the several characters that Java reads. The error quotes only the first
 /// such character, because the value may be a password.
 pub fn parse_file(bytes: &[u8]) -> Result<Vec<Entry>, Malformed> {
-    let bytes =
-        encoding::without_mark(bytes).map_err(|error| Malformed { line: 1, reason: error.to_string() })?;
+    let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
     let is_utf_8 = std::str::from_utf8(bytes).is_ok();
     let text = decode(bytes);
     let read = |(line, content): (usize, String)| {
         let entry = entry(line, &content)?;
+        // Only keys are checked, because a comment may hold any bytes.
+        if entry.key.contains('\0') {
+            return Err(Malformed { line: 1, reason: encoding::Unreadable::Utf16.to_string() });
+        }
         match content.chars().find(|letter| is_utf_8 && !letter.is_ascii()) {
             Some(letter) => Err(ambiguous(&entry, letter)),
             None => Ok(entry),

@@ -19,7 +19,7 @@ pub struct Arguments {
     /// The topic
     #[arg(add = topics())]
     topic: String,
-    /// The first record to keep: an offset, -N (keeps the last N) to count committed records in each partition, a time
+    /// The first record to keep: an offset, -N (keeps the last N committed records of each partition), a time
     /// such as -7d or 2026-03-01T12:00 (UTC), or end (keeps none)
     #[arg(long, allow_hyphen_values = true, value_name = "PLACE")]
     before: From,
