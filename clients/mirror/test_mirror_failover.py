@@ -3,6 +3,7 @@
 One topic is paused shortly before, so that the first site has records that the second lacks whatever the timing.
 """
 
+import itertools
 import json
 import time
 
@@ -129,14 +130,18 @@ def test_a_running_producer_with_the_id_of_a_copied_one_loses_nothing(servers):
             assert producer.flush(proc.DEADLINE) == 0
 
     source, target = (sites.site(servers).start() for _ in range(2))
-    errors = []
+    def count_requests(text):
+        requests.append(sum(one.get("req", {}).get("Produce", 0) for one in json.loads(text)["brokers"].values()))
+
+    errors, requests = [], [0]
     now_ms = int(time.time() * 1000)
     # Both clusters give their first producer the id 0.
-    old, new = (Producer({"bootstrap.servers": site.bootstrap, "enable.idempotence": True})
-                for site in (source, target))
+    old = Producer({"bootstrap.servers": source.bootstrap, "enable.idempotence": True})
+    new = Producer({"bootstrap.servers": target.bootstrap, "enable.idempotence": True, "batch.num.messages": 1,
+                    "statistics.interval.ms": 50, "stats_cb": count_requests})
     send(new, client.create_topic(target.bootstrap, "own"), "new", 1)
     counts = {client.create_topic(source.bootstrap, "copied", config={"message.timestamp.type": kind}): count
-              for kind, count in [("LogAppendTime", 3), ("CreateTime", 3), ("CreateTime", 9)]}
+              for kind, count in [("LogAppendTime", 3), ("CreateTime", 1), ("CreateTime", 3), ("CreateTime", 9)]}
     for topic, count in counts.items():
         send(old, topic, "old", count)
     mirror = sites.Mirror(target, "old", source.bootstrap)
@@ -145,14 +150,16 @@ def test_a_running_producer_with_the_id_of_a_copied_one_loses_nothing(servers):
     mirror("forward")
     mirror.wait_until("the topics forward", lambda: all(
         one["state"] == "forwarding" for one in mirror.describe()["topics"]))
-    # A forwarded batch waits until the topic is writable, since the source takes it for the other producer's.
-    for topic in counts:
-        new.produce(topic, "forwarded", partition=0, timestamp=now_ms,
-                    on_delivery=lambda error, _: errors.append(error))
-    mirror.wait_until("the batches are retried", lambda: new.poll(0) or mirror.metric("forwarded_bytes_total") > 700)
+    # These batches wait until the topic is writable, since the source would take them for the other producer's.
+    waiting = [f"waiting {number}" for number in range(4)]
+    for topic, value in itertools.product(counts, waiting):
+        new.produce(topic, value, partition=0, timestamp=now_ms, on_delivery=lambda error, _: errors.append(error))
+    mirror.wait_until("the batches are retried", lambda: new.poll(0) is not None and requests[-1] > 40)
+    assert not errors
+    assert mirror.metric("forwarded_bytes_total") == 0
     mirror("stop", "--yes")
     for topic, count in counts.items():
         send(new, topic, "new", 4)
         values = [message.value().decode() for message in client.read_messages(target.bootstrap, topic)]
         assert not any(errors), errors
-        assert values[count:] == ["forwarded", "new 0", "new 1", "new 2", "new 3"]
+        assert values[count:] == [*waiting, "new 0", "new 1", "new 2", "new 3"]

@@ -20,7 +20,7 @@ use chronik_replica::partition::Partition;
 use chronik_runtime::blocking;
 use chronik_runtime::wait::{Wait, run_until};
 use chronik_types::lock::Mutex;
-use chronik_types::{ErrorCode, LeaderEpoch, Name, NodeId, Offset, SortedMap};
+use chronik_types::{ErrorCode, LeaderEpoch, Name, NodeId, Offset, ProducerId, SortedMap, SortedSet};
 use chronik_wire::messages::ProduceRequest;
 use chronik_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use chronik_wire::messages::produce_response::PartitionProduceResponse;
@@ -72,6 +72,11 @@ fn refused_by_source(error: &Error) -> Refused {
     }
 }
 
+/// Whether a producer id is below this cluster's own range, so that both clusters may have given it out.
+fn may_share(mirror: &Mirror, id: ProducerId) -> bool {
+    (ProducerId(0)..mirror.coordinators.cluster.config.load().transactions.producer_id_min).contains(&id)
+}
+
 /// The batches that this broker is forwarding for a mirror, and the producers that still write to the source.
 #[derive(Default)]
 pub(crate) struct Forwarded {
@@ -79,6 +84,9 @@ pub(crate) struct Forwarded {
     in_flight: SortedMap<Key, usize>,
     bytes: usize,
     pub(crate) producers: Producers,
+    /// The ids that both a producer of the source and one of this cluster use in a partition. None of their batches is
+    /// forwarded: the source would take a later one for its own producer's, and a raised epoch would fence that producer.
+    shared_ids: SortedSet<(Key, ProducerId)>,
 }
 
 impl Forwarded {
@@ -210,8 +218,17 @@ impl Mirrors {
         }
         let at_source = TopicRef::Name(Arc::clone(&partition.name.topic)).partition(key.1);
         let leader = mirror.source.leader(&at_source).map_err(|error| refused_by_source(&error))?;
+        let id = batch.header().producer_id();
+        let has_namesake =
+            may_share(&mirror, id) && partition.with_log(|log, _| log.has_namesake_of(&batch)) == Some(true);
         {
             let forwarded = &mut *mirror.forwarded.lock();
+            if has_namesake {
+                forwarded.shared_ids.insert((key, id));
+            }
+            if forwarded.shared_ids.contains(&(key, id)) {
+                return Err(Refused::retriable(SHARED_ID));
+            }
             if forwarded.bytes > IN_FLIGHT_BYTES_MAX {
                 return Err(Refused::retriable(
                     "The mirror's source takes batches more slowly than they arrive.",
@@ -340,7 +357,7 @@ impl Sent {
         }
         // Check that the batch at that offset is ours: a source that has lost records reuses their offsets. An offset
         // below our log end at the time of sending is possible only for an idempotent producer's retry.
-        let may_share_id = self.may_share_id();
+        let may_share_id = may_share(&self.mirror, self.header.view().producer_id());
         let is_earlier = base < *end;
         let identity = |batch: Header<'_>| {
             batch.has_producer().then(|| (batch.producer_id(), batch.producer_epoch(), batch.base_sequence()))
@@ -364,7 +381,7 @@ impl Sent {
         let found = blocking::run(mirror.env(), read).await;
         if let Ok(Some((_, true))) = found {
             // The source has taken the batch for a retry of another producer's.
-            return Err(Refused::retriable(SHARED_ID));
+            return Err(self.refuse_id());
         }
         // If the log no longer has a batch at that offset, use the producer state to check that ours was appended.
         let was_here = || {
@@ -392,19 +409,20 @@ impl Sent {
         })
     }
 
-    /// Whether the producer id is below this cluster's own range, so that both clusters may have given it out.
-    fn may_share_id(&self) -> bool {
-        let own_ids_from = self.mirror.coordinators.cluster.config.load().transactions.producer_id_min;
-        (0..own_ids_from.0).contains(&self.header.view().producer_id().0)
+    /// Refuses the batch, and remembers to refuse all others with its producer id.
+    fn refuse_id(&self) -> Refused {
+        let key = (self.partition.topic_id, self.partition.name.partition);
+        self.mirror.forwarded.lock().shared_ids.insert((key, self.header.view().producer_id()));
+        Refused::retriable(SHARED_ID)
     }
 
     fn refused(&self, error: &Error) -> Refused {
         // A producer's first batch is out of order or fenced only if the source knows another producer by its id.
         if matches!(error.code(), ErrorCode::OutOfOrderSequenceNumber | ErrorCode::InvalidProducerEpoch)
             && self.header.view().base_sequence() == 0
-            && self.may_share_id()
+            && may_share(&self.mirror, self.header.view().producer_id())
         {
-            return Refused::retriable(SHARED_ID);
+            return self.refuse_id();
         }
         let forwards =
             self.partition.settings().topic.mirrored.as_ref().is_some_and(|of| of.state.forwards());

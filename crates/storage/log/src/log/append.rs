@@ -88,7 +88,7 @@ impl Log {
         if let Some(copied_end) = circumstances.shared_id
             && !header.is_control()
         {
-            checked = self.check_shared_id(batch, checked, copied_end);
+            checked = self.check_shared_id(batch, checked, copied_end, circumstances.predecessor_error);
         }
         if let Some(original) = checked? {
             return Ok(self.duplicate(original));
@@ -177,7 +177,7 @@ impl Log {
 
     /// Checks a batch against the producer state (`UnifiedLog.analyzeAndValidateProducerState`). Returns `Some` if it
     /// is a duplicate.
-    fn check_producer(
+    pub(super) fn check_producer(
         &mut self,
         header: Header<'_>,
         marker: Option<EndTxnMarker>,

@@ -5,10 +5,11 @@
 //! first batch takes the id over from the copied batches. No batch is acknowledged unless the log has its records.
 
 use bytes::Bytes;
-use chronik_records::batch::{Batch, TimestampType, Validated, has_records_of, is_created_apart};
-use chronik_types::Offset;
+use chronik_records::batch::{Batch, Origin, TimestampType, Validated, has_records_of, is_created_apart};
+use chronik_types::{ErrorCode, Offset};
 
 use super::Log;
+use crate::SequenceContext;
 use crate::error::AppendError;
 use crate::producers::{Duplicate, ProducerError};
 
@@ -17,8 +18,21 @@ type Checked = Result<Option<Duplicate>, AppendError>;
 impl Log {
     /// Revises the result of the producer check for a batch whose id may be shared. The batches below `copied_end` are
     /// from another cluster.
-    pub(super) fn check_shared_id(&self, batch: &Validated, checked: Checked, copied_end: Offset) -> Checked {
+    pub(super) fn check_shared_id(
+        &self,
+        batch: &Validated,
+        checked: Checked,
+        copied_end: Offset,
+        predecessor_error: Option<ErrorCode>,
+    ) -> Checked {
         let producer_id = batch.header().producer_id();
+        let given = batch.header().base_sequence();
+        let is_only_copied =
+            copied_end > Offset::ZERO && self.producers.is_idle_since(producer_id, copied_end);
+        // The batch may continue the copied sequence by chance, and must not overtake its own predecessor.
+        if let Some(code) = predecessor_error.filter(|_| is_only_copied && given != 0) {
+            return Err(ProducerError::PredecessorMissing { producer_id, given, code }.into());
+        }
         let refusal = match checked {
             Ok(Some(original)) if !self.is_retry(batch, original, original.first_offset < copied_end) => {
                 ProducerError::SharedId { producer_id, offset: original.first_offset }
@@ -26,10 +40,17 @@ impl Log {
             Err(AppendError::Producer(refusal)) => refusal,
             other => return other,
         };
-        let takes_over = batch.header().base_sequence() == 0
-            && copied_end > Offset::ZERO
-            && self.producers.is_idle_since(producer_id, copied_end);
-        if takes_over { Ok(None) } else { Err(refusal.into()) }
+        if given == 0 && is_only_copied { Ok(None) } else { Err(refusal.into()) }
+    }
+
+    /// Returns whether `batch` begins a sequence although this log, which is a copy, has the sequence of another
+    /// producer with that id.
+    pub fn has_namesake_of(&mut self, batch: &Validated) -> bool {
+        batch.header().base_sequence() == 0
+            && match self.check_producer(batch.header(), None, Origin::Client, SequenceContext::default()) {
+                Ok(original) => original.is_some_and(|original| !self.is_retry(batch, original, true)),
+                Err(error) => matches!(error, AppendError::Producer(_)),
+            }
     }
 
     fn is_retry(&self, batch: &Validated, original: Duplicate, is_copied: bool) -> bool {
@@ -62,14 +83,14 @@ impl Log {
 mod tests {
     use std::sync::Arc;
 
-    use chronik_records::batch::{BatchBuilder, Codec, Compression, NewRecord, Origin};
-    use chronik_types::{ErrorCode, LeaderEpoch, Millis, ProducerEpoch, ProducerId};
+    use chronik_records::batch::{BatchBuilder, Codec, Compression, NewRecord};
+    use chronik_types::{LeaderEpoch, Millis, ProducerEpoch, ProducerId};
 
     use super::*;
+    use crate::LogOptions;
     use crate::disk::memory::MemoryDisk;
     use crate::files::Files;
     use crate::log::tests::opening;
-    use crate::{LogOptions, SequenceContext};
 
     const REFUSED: Result<i64, ErrorCode> = Err(ErrorCode::OutOfOrderSequenceNumber);
 
@@ -118,6 +139,38 @@ mod tests {
                 [0, 4].map(|sequence| send(&mut log, copied, sequence, "new")),
                 [Ok(end - 4), Ok(end)]
             );
+        }
+    }
+
+    #[test]
+    fn a_batch_does_not_overtake_its_predecessor_by_continuing_the_copy() {
+        let files = Files::new(Arc::new(MemoryDisk::new(1)), 8);
+        let mut log = copy(&files, 0, 1);
+        let predecessor_error = Some(ErrorCode::NotEnoughReplicas);
+        let context = SequenceContext { shared_id: Some(Offset(1)), predecessor_error, ..Default::default() };
+        let mut second = batch(0, 1, "new", Codec::None);
+        let refused = log.append_under(context, &mut second, LeaderEpoch(1), Origin::Client, Millis(5));
+        assert_eq!(refused.err().map(|error| error.code()), predecessor_error);
+        assert_eq!([0, 1].map(|sequence| send(&mut log, 1, sequence, "new")), [Ok(1), Ok(2)]);
+    }
+
+    #[test]
+    fn a_first_batch_shows_that_two_producers_have_one_id() {
+        for (epoch, copied, value, is_shared) in [
+            (0, 0, "new", false),
+            (0, 1, "old", false),
+            (0, 1, "new", true),
+            (0, 50, "new", true),
+            (7, 1, "new", true),
+        ] {
+            let files = Files::new(Arc::new(MemoryDisk::new(1)), 8);
+            let mut log = copy(&files, epoch, copied);
+            assert_eq!(
+                log.has_namesake_of(&batch(0, 0, value, Codec::None)),
+                is_shared,
+                "{epoch} {copied} {value}"
+            );
+            assert!(!log.has_namesake_of(&batch(0, 1, value, Codec::None)));
         }
     }
 
