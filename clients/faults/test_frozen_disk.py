@@ -6,6 +6,7 @@ The long form requires each answer within 0.2 s. The short form only requires an
 import itertools
 import os
 import time
+import urllib.request
 
 import pytest
 
@@ -64,6 +65,10 @@ def committing(topic, group):
                                               topics=topics)
 
 
+def describing(topic, index):
+    return lambda connection: connection.call("DescribeLogDirs", 1, topics=[{"topic": topic, "partitions": [index]}])
+
+
 def creating(connection):
     connection.call("CreateTopics", 2, timeout_ms=60_000,
                     topics=[{"name": client.unique("more"), "num_partitions": 2, "replication_factor": 1}])
@@ -80,7 +85,7 @@ def test_the_other_disk_and_metadata_keep_answering(servers, acks, processors, m
     broker = servers.broker({"log.dirs": ",".join(map(str, dirs.values())), "metadata.log.dir": dirs[metadata],
                              "offsets.topic.num.partitions": 4})
     broker.prefix = ["taskset", "--cpu-list", ",".join(map(str, sorted(os.sched_getaffinity(0))[:processors]))]
-    topic = client.create_topic(broker.start().bootstrap, "both", PARTITIONS)
+    topic = client.create_topic(broker.with_console().start().bootstrap, "both", PARTITIONS)
     client.produce(broker.bootstrap, topic, [{"value": b"", "partition": index} for index in range(PARTITIONS)])
     client.coordinator_of(broker.bootstrap, "group")
     on = {name: [index for index in range(PARTITIONS) if (path / f"{topic}-{index}").exists()]
@@ -88,7 +93,7 @@ def test_the_other_disk_and_metadata_keep_answering(servers, acks, processors, m
     stuck = [Caller(servers, broker, creating)]
     for turn, index in zip(range(CONNECTIONS), itertools.cycle(on["frozen"])):
         requests = [producing(topic, index, acks), producing(topic, index, acks, size=50_000), fetching(topic, index),
-                    listing(topic, index), committing(topic, f"group-{turn}")]
+                    listing(topic, index), committing(topic, f"group-{turn}"), describing(topic, index)]
         stuck += [Caller(servers, broker, request) for request in requests]
     healthy = on["healthy"][0]
     free = {name: Caller(servers, broker, request) for name, request in {
@@ -96,11 +101,14 @@ def test_the_other_disk_and_metadata_keep_answering(servers, acks, processors, m
         "a new connection": lambda _: protocol.Connection(broker.bootstrap).call("ApiVersions", 0),
         "acks=1": producing(topic, healthy, 1), "acks=all": producing(topic, healthy, -1),
         "Fetch": fetching(topic, healthy)}.items()}
-    load.wait_for_progress([*stuck, *free.values()])
+    # These may wait a moment for requests that are stuck, so they only have to be answered during the freeze.
+    patient = [Caller(servers, broker, lambda connection: connection.call("ListGroups", 0)),
+               Caller(servers, broker, lambda _: urllib.request.urlopen(f"{broker.console}/metrics").read())]
+    load.wait_for_progress([*stuck, *free.values(), *patient])
     with disk.frozen():
         for caller in free.values():
             caller.longest = 0.0
-        load.wait_for_progress(free.values(), since=time.monotonic() + FROZEN_SECONDS)
+        load.wait_for_progress([*free.values(), *patient], since=time.monotonic() + FROZEN_SECONDS)
         waits = {name: round(caller.longest, 3) for name, caller in free.items()}
     load.wait_for_progress(stuck)
     print(f"the longest waits: {waits}; on the frozen disk {max(caller.longest for caller in stuck):.1f} s")

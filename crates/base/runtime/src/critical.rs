@@ -7,6 +7,7 @@
 
 use std::cell::Cell;
 use std::ops::{Deref, DerefMut};
+use std::time::Duration;
 
 use chronik_types::lock::{Mutex, MutexGuard};
 
@@ -36,6 +37,11 @@ impl<T> Critical<T> {
 
     pub fn lock(&self) -> Locked<'_, T> {
         Locked::new(self.state.lock())
+    }
+
+    /// Returns `None` if the lock is held for longer than `timeout`.
+    pub fn try_lock_for(&self, timeout: Duration) -> Option<Locked<'_, T>> {
+        self.state.try_lock_for(timeout).map(Locked::new)
     }
 }
 

@@ -29,6 +29,7 @@ mod liveness;
 mod messages;
 pub mod metadata_batch;
 mod net;
+mod original;
 mod planted;
 pub mod recovery;
 pub mod reserve;

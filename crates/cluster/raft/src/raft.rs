@@ -263,6 +263,12 @@ impl Raft {
         self.options.can_vote && self.voters().contains(self.key())
     }
 
+    /// Returns the address at which the other voters call this node; `None` unless it is one of several voters.
+    pub fn shared_address(&self) -> Option<Address> {
+        let id = self.key().id;
+        self.address(id, &self.voter_endpoints(id)).filter(|_| self.is_voter() && !self.is_only_voter())
+    }
+
     /// Returns the id and control records for a snapshot of the state applied up to `end`. Returns `None` if `end` is
     /// not committed or not in the log.
     pub fn snapshot_context(&self, end: Offset) -> Option<SnapshotContext> {

@@ -141,7 +141,7 @@ fn runtime() -> anyhow::Result<Runtime> {
     let builder = builder
         .worker_threads(workers)
         .max_blocking_threads(WAITING_THREADS_MAX)
-        .on_thread_start(|| chronik_types::waiting::set_hook(chronik_net::scheduler::wait))
+        .on_thread_start(|| chronik_types::waiting::set_hook(listener::wait))
         .thread_name("chronik")
         .thread_stack_size(memory::STACK_BYTES)
         // When `block_in_place` replaces a worker thread, the old thread returns its memory only when it ends, so let
@@ -167,9 +167,10 @@ async fn start(
     let now = in_force.load_full();
     let network = &now.network;
     validate::at_start(&file)?;
+    // Sockets that were opened in advance listen already, so only this process can answer at their addresses.
+    let may_be_copy = held.is_empty();
     let listeners = Listeners::new(bind_all(&mut config, &now, &mut held)?);
     let listen = |kind| listeners.of(kind).iter().try_for_each(|bound| bound.listen(&now.network));
-    listen(Listener::Controller)?;
     let registry = registry_listener::endpoint(&config, &now)?;
     let registry = registry.map(|endpoint| listener::bind_registry(endpoint, &now, &mut held)).transpose()?;
     let page = match &config.http_listener {
@@ -201,7 +202,17 @@ async fn start(
     };
     let running_tasks = Arc::clone(&env.running_tasks);
     let network = Arc::clone(&env.network);
+    let (hold, dial) = env.hold_connections().await;
     let node = Node::boot(env, options)?;
+    if may_be_copy && let Some(address) = node.find_original(dial).await {
+        node.tasks().cancel();
+        anyhow::bail!(
+            "node {id} of this cluster is already running at {address}, and this is a copy of it. Stop that one first. \
+             To add a node, start it with empty directories and a node.id of its own"
+        );
+    }
+    listen(Listener::Controller)?;
+    drop(hold);
     running_tasks.report_previous();
     node.tasks().spawn(running_tasks.close_at_stop());
     if let Some(page) = page {

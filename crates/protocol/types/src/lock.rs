@@ -13,6 +13,8 @@ use crate::waiting::{self, Cause};
 /// How long a thread that serves connections waits for a lock before it hands its other tasks over. Handing over takes
 /// about a tenth of this time.
 const PATIENCE: Duration = Duration::from_micros(200);
+/// After this long, a lock counts as stuck.
+const STUCK_AFTER: Duration = Duration::from_millis(50);
 
 /// A mutual exclusion lock.
 #[derive(Debug, Default)]
@@ -80,7 +82,9 @@ fn contended<Guard>(try_for: &dyn Fn(Duration) -> Option<Guard>, wait: &dyn Fn()
     if !waiting::has_hook() {
         return wait();
     }
-    try_for(PATIENCE).unwrap_or_else(|| waiting::run(Cause::Lock, wait))
+    try_for(PATIENCE)
+        .or_else(|| waiting::run(Cause::Lock, || try_for(STUCK_AFTER)))
+        .unwrap_or_else(|| waiting::run(Cause::StuckLock, wait))
 }
 
 #[cfg(test)]

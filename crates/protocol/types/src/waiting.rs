@@ -13,6 +13,8 @@ pub enum Cause {
     File,
     /// A lock that has already been held for long.
     Lock,
+    /// A lock that has been held for so long that its holder probably waits for a disk.
+    StuckLock,
 }
 
 /// Calls the work once, on the calling thread.

@@ -2,6 +2,7 @@
 //! the partitions that have changed since the last scrape.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use chronik_calls::DescribeStorage;
 use chronik_calls::ListDeletions;
@@ -24,6 +25,8 @@ use crate::supervisor::Plan;
 
 /// The maximum number of offline replicas that get their own sample in the metrics.
 const NAMED_UNSERVED_MAX: usize = 1000;
+/// How long a scrape waits for a partition's lock.
+const MEASURE_PATIENCE: Duration = Duration::from_millis(100);
 
 /// The kinds of deletion that depend on settings. When a setting changes, refused deletions of these kinds may be
 /// obsolete, so they are forgotten. Each review of a quorum recovery computes them again.
@@ -166,12 +169,16 @@ impl Replicas {
     /// Updates the gauges that sum over this node's partitions.
     fn measure_partitions(&self) {
         let now = self.cluster.env.now();
+        let mut patience = MEASURE_PATIENCE;
         self.partitions.visit(Work::Metrics, now, |partition| {
-            // Skip the partition, because the holder of its lock may be waiting for the hung disk.
+            // Skip a partition whose lock's holder may be waiting for a hung disk. Wait for one such lock only.
             if partition.dir().is_hanging() {
                 return Next::Again;
             }
-            partition.measure();
+            if !partition.measure(patience) {
+                patience = Duration::ZERO;
+                return Next::Again;
+            }
             Next::Idle
         });
     }

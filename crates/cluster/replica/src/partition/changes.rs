@@ -6,6 +6,7 @@
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicU16, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use chronik_log::Log;
 use chronik_runtime::critical::{self, Critical};
@@ -173,11 +174,20 @@ impl Tracked {
     }
 
     pub(super) fn lock(&self) -> Locked<'_> {
+        self.track(self.state.lock())
+    }
+
+    /// Returns `None` if the lock is held for longer than `timeout`.
+    pub(super) fn try_lock_for(&self, timeout: Duration) -> Option<Locked<'_>> {
+        self.state.try_lock_for(timeout).map(|state| self.track(state))
+    }
+
+    fn track<'a>(&'a self, state: critical::Locked<'a, PartitionState>) -> Locked<'a> {
         #[cfg(debug_assertions)]
         if let Some(shared) = self.registered.get() {
             shared.locks.fetch_add(1, Ordering::Relaxed);
         }
-        Locked { tracked: self, state: self.state.lock(), before: None }
+        Locked { tracked: self, state, before: None }
     }
 
     /// Returns the node's shared state and the partition's slot in it, once the partition is registered.

@@ -1,6 +1,8 @@
 //! A partition's share of the gauges that sum over a node's partitions. The partition remembers what it has added, so
 //! that a scrape visits only the partitions that have changed.
 
+use std::time::Duration;
+
 use chronik_runtime::usage::Replication;
 
 use super::{Partition, PartitionState, Role};
@@ -26,13 +28,15 @@ impl Counted {
 }
 
 impl Partition {
-    /// Brings this partition's share of the gauges up to date.
-    pub fn measure(&self) {
-        let mut state = self.state.lock();
+    /// Brings this partition's share of the gauges up to date. Returns false if its lock is held for longer than
+    /// `patience`.
+    pub fn measure(&self, patience: Duration) -> bool {
+        let Some(mut state) = self.state.try_lock_for(patience) else { return false };
         if !state.counted.is_removed {
             let now = state.to_count();
             self.count(&mut state, now);
         }
+        true
     }
 
     /// Takes this partition out of the gauges for good.

@@ -29,7 +29,7 @@ use chronik_client::topic_client::TopicClient;
 use chronik_config::{BrokerConfig, NodeConfig};
 use chronik_registry_service::validate::NoRegistry;
 use chronik_runtime::audit::{Act, AuditEvent, FailedLogin};
-use chronik_runtime::env::Env;
+use chronik_runtime::env::{Dial, Env};
 use chronik_runtime::line_limit::LineLimit;
 use chronik_runtime::metrics::{Metrics, Page};
 use chronik_runtime::owner::Party;
@@ -293,6 +293,13 @@ impl Node {
     /// The tasks of the node's services.
     pub fn supervisor(&self) -> &Supervisor {
         &self.core.cluster.supervisor
+    }
+
+    /// Returns the host and port of a running voter of which this node is a copy. Call this before the controller
+    /// listeners listen, or the node would find itself.
+    pub async fn find_original(&self, dial: Dial) -> Option<String> {
+        let address = self.core.cluster.quorum.find_original(dial).await?;
+        Some(format!("{}:{}", address.host, address.port))
     }
 
     /// The node's own metrics.

@@ -38,6 +38,7 @@ use chronik_runtime::store::Store;
 use chronik_security::sasl::JaasEntry;
 use chronik_types::{Millis, Name, SortedMap};
 use tokio::runtime::Handle;
+use tokio::sync::{OwnedRwLockWriteGuard, RwLock};
 use tracing::{Instrument, Span};
 
 use crate::logging::audit::AuditLog;
@@ -84,6 +85,8 @@ pub(crate) struct TokioEnv {
     pub(crate) running_tasks: Arc<RunningTasks>,
     pub(crate) network: Arc<Network>,
     connector: Arc<Connector>,
+    /// Locked for writing while [`Env::connect`] must open no connection.
+    hold: Arc<RwLock<()>>,
     for_mirrors: Arc<source::Allowed>,
     audit: Option<AuditLog>,
     store: Option<Arc<dyn Store>>,
@@ -91,6 +94,18 @@ pub(crate) struct TokioEnv {
 }
 
 impl TokioEnv {
+    /// Makes the node's new connections wait until the guard is dropped. Also returns a way to the controllers that does
+    /// not wait.
+    pub(crate) async fn hold_connections(&self) -> (OwnedRwLockWriteGuard<()>, Dial) {
+        let connector = Arc::clone(&self.connector);
+        let dial: Dial = Arc::new(move |host, port, _| {
+            let connector = Arc::clone(&connector);
+            let host = host.to_owned();
+            Box::pin(async move { connector.connect(&host, port, Destination::Controller).await })
+        });
+        (Arc::clone(&self.hold).write_owned().await, dial)
+    }
+
     /// Creates the environment and its threads. Outgoing connections use the configuration in `in_force`. Its work is
     /// logged within `span`, and audit events go to `audit`, if given.
     ///
@@ -140,6 +155,7 @@ impl TokioEnv {
             bulk: OnceLock::new(),
             running_tasks: RunningTasks::new(&node.metadata_log_dir),
             connector,
+            hold: Arc::default(),
             for_mirrors: Arc::new(source::Allowed {
                 secrets_dir: node.mirror_secrets_dir.clone(),
                 aws_hosts: node.mirror_aws_hosts.clone(),
@@ -246,7 +262,11 @@ impl Env for TokioEnv {
     fn connect(&self, host: &str, port: u16, to: Destination) -> Connecting {
         let connector = Arc::clone(&self.connector);
         let host = host.to_owned();
-        Box::pin(async move { connector.connect(&host, port, to).await })
+        let hold = Arc::clone(&self.hold);
+        Box::pin(async move {
+            drop(hold.read().await);
+            connector.connect(&host, port, to).await
+        })
     }
 
     fn dial(&self, client: &str) -> Dial {

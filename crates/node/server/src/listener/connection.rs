@@ -19,7 +19,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_broker::{CloseReason, Connection, LOGIN_MAX, Node, Peer};
 use chronik_net::outbox::Outbox;
-use chronik_net::scheduler;
 use chronik_net::spare_buffers::{Incoming, SpareBuffers};
 use chronik_net::tcp::{Accepted, Network};
 use chronik_net::transport::Transport;
@@ -28,7 +27,7 @@ use tokio::time::{Instant, Sleep};
 
 use super::low_water::LowWater;
 use super::new_connections::NewConnection;
-use super::permits::{EXPENSIVE, Permit};
+use super::permits::{EXPENSIVE, Permit, isolated};
 
 /// The most bytes read before the requests started so far are made durable and answered.
 const TURN_BYTES: usize = 4 << 20;
@@ -274,7 +273,7 @@ impl<T: Transport> Socket<T> {
                     self.deferred = Some(frame);
                     return Ok(Read::Paused(Step::Forward));
                 }
-                isolated_if(is_expensive, || self.connection.start(frame, cx))?;
+                isolated_if(is_expensive, &mut self.permit, || self.connection.start(frame, cx))?;
                 self.arriving = None;
                 if self.is_logged_in || self.connection.is_authenticated() {
                     self.on_authenticated();
@@ -320,7 +319,9 @@ impl<T: Transport> Socket<T> {
             if is_expensive && !self.has_permit() {
                 return Ok(());
             }
-            let Poll::Ready(answer) = isolated_if(is_expensive, || self.connection.poll_answer(cx))? else {
+            let Poll::Ready(answer) =
+                isolated_if(is_expensive, &mut self.permit, || self.connection.poll_answer(cx))?
+            else {
                 return Ok(());
             };
             let Some(frame) = answer else { return Ok(()) };
@@ -418,6 +419,6 @@ impl<T: Transport> Socket<T> {
 
 /// Runs `work`. If it is expensive, first hands this thread's other tasks to another thread so that they are not
 /// delayed.
-fn isolated_if<R>(is_expensive: bool, work: impl FnOnce() -> R) -> R {
-    if is_expensive { scheduler::block_in_place(work) } else { work() }
+fn isolated_if<R>(is_expensive: bool, permit: &mut Option<Permit>, work: impl FnOnce() -> R) -> R {
+    if is_expensive { isolated(permit, work) } else { work() }
 }

@@ -49,6 +49,7 @@ use connection::{ConnectionLimits, Ended, serve};
 use guard::{Admitted, Guard};
 use intercept::{Intercepted, Interceptor};
 use new_connections::{NewConnection, NewConnections};
+pub(crate) use permits::wait;
 use registry_listener::Stream;
 
 /// A bound socket, and the connections accepted on it.

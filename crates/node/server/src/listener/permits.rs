@@ -2,12 +2,16 @@
 //! nodes of the process.
 //!
 //! One party (a user or an anonymous address) may hold or wait for all permits but one. Its further connections first
-//! wait for the party's own share, so they never queue ahead of other parties.
+//! wait for the party's own share, so they never queue ahead of other parties. A request that waits for a
+//! disk that hangs uses no processor, and gives its permit back.
 
+use std::cell::Cell;
 use std::sync::{Arc, LazyLock, Weak};
 
 use chronik_broker::Party;
+use chronik_net::scheduler;
 use chronik_types::SortedMap;
+use chronik_types::waiting::Cause;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -24,6 +28,36 @@ pub(crate) struct Permits {
 pub(crate) struct Permit {
     _of_all: OwnedSemaphorePermit,
     _of_share: OwnedSemaphorePermit,
+}
+
+thread_local! {
+    /// The permit of the request that this thread is handling.
+    static IN_USE: Cell<Option<Permit>> = const { Cell::new(None) };
+}
+
+/// Runs an expensive request apart from the thread's other tasks. Afterwards `permit` is `None` if it was given back.
+pub(crate) fn isolated<R>(permit: &mut Option<Permit>, work: impl FnOnce() -> R) -> R {
+    /// Takes the permit back from the thread, also if the request panics.
+    struct Lent<'a>(&'a mut Option<Permit>);
+
+    impl Drop for Lent<'_> {
+        fn drop(&mut self) {
+            *self.0 = IN_USE.take();
+        }
+    }
+
+    IN_USE.set(permit.take());
+    let _lent = Lent(permit);
+    scheduler::block_in_place(work)
+}
+
+/// The [hook](chronik_types::waiting::Hook) of the threads that serve connections.
+pub(crate) fn wait(cause: Cause, work: &mut dyn FnMut()) {
+    if cause == Cause::StuckLock {
+        // A thread that is ending has no thread-local values any more.
+        let _ = IN_USE.try_with(Cell::take);
+    }
+    scheduler::wait(cause, work);
 }
 
 impl Permits {
@@ -58,6 +92,17 @@ impl Permits {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_request_that_waits_for_a_stuck_lock_gives_its_permit_back() {
+        let permits = Permits::new(2);
+        for (cause, is_free) in [(Cause::Lock, false), (Cause::StuckLock, true)] {
+            let mut permit = permits.try_acquire(Party::Strangers);
+            let mut other = None;
+            isolated(&mut permit, || wait(cause, &mut || other = permits.try_acquire(Party::Strangers)));
+            assert_eq!((other.is_some(), permit.is_none()), (is_free, is_free));
+        }
+    }
 
     #[test]
     fn one_party_leaves_a_permit_to_the_others() {

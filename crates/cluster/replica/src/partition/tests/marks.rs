@@ -39,7 +39,11 @@ fn every_change_marks_and_reading_does_not() {
     for (what, change) in changes {
         change();
         assert_eq!(UPKEEP.map(|work| is_marked(&partitions, work)), [true; 4], "{what}");
-        let _ = (partition.offsets(), partition.with_log(|_, _| ()), partition.measure());
+        let _ = (
+            partition.offsets(),
+            partition.with_log(|_, _| ()),
+            partition.measure(std::time::Duration::ZERO),
+        );
         assert_eq!(UPKEEP.map(|work| is_marked(&partitions, work)), [false; 4], "after {what}");
     }
 }
@@ -127,7 +131,7 @@ fn a_change_during_a_visit_is_seen_by_the_next_round() {
 fn a_removed_partition_leaves_the_gauges() {
     let (partitions, leader) = registered();
     let gauges = || {
-        leader.measure();
+        leader.measure(std::time::Duration::ZERO);
         let metrics = &leader.metrics;
         let is_written = leader.traffic.size_bytes.get().signum();
         assert_eq!(metrics.usage.unhealthy.lock().len() as i64, metrics.partitions_under_replicated.get());
