@@ -46,9 +46,11 @@ impl ActiveController {
     }
 
     /// Ends the sessions of the brokers whose listeners have just closed, and that may be dead.
-    fn end_dead_sessions(&mut self, listeners: &ListenerWatches, now: Duration) {
+    fn end_dead_sessions(&mut self, listeners: &ListenerWatches, now: Duration, timeout: Duration) {
+        // A voter that has paused can delay the quorum's election for as long as the failure timeout tolerates.
+        let age_max = CLOSED_MAX.max(timeout);
         for (id, epoch, at) in listeners.closed() {
-            if now < at + CLOSED_MAX && self.may_be_dead(id, epoch) && self.sessions.lost(id, epoch) {
+            if now < at + age_max && self.may_be_dead(id, epoch) && self.sessions.lost(id, epoch) {
                 tracing::info!(broker = %id, %epoch, "a broker's process is gone");
             }
         }
@@ -110,7 +112,8 @@ impl Quorum {
     /// Fences the brokers whose sessions are over.
     pub(super) fn fence_expired(&self, state: &mut MemberState) {
         if let Some(controlling) = &mut state.controlling {
-            controlling.end_dead_sessions(&state.listeners, self.env.elapsed());
+            let timeout = state.failure_timeout.unwrap_or_default();
+            controlling.end_dead_sessions(&state.listeners, self.env.elapsed(), timeout);
         }
         if state.is_waiting_for_disk() {
             // The fencing record could not be written. The sessions stay expired, so this is retried later.
