@@ -20,6 +20,12 @@ impl FromStr for Address {
         let text = text.trim();
         // Ignore a scheme such as `PLAINTEXT://`, which users are used to from other tools.
         let text = text.rsplit_once("://").map_or(text, |(_, rest)| rest);
+        // Check this first, because the errors below quote the text.
+        if text.contains('@') {
+            return Err(
+                "an address holds no user or password; write host:port, such as localhost:9092".into()
+            );
+        }
         let (host, port) = match text.strip_prefix('[') {
             Some(rest) => {
                 let (host, rest) = rest.split_once(']').ok_or_else(|| format!("no ']' in {text:?}"))?;
