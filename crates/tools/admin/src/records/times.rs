@@ -59,7 +59,7 @@ fn rewrite_comparison(call: &mut CallExpr) -> Result<()> {
     for side in &mut call.args {
         match &mut side.expr {
             Expr::Literal(LiteralValue::String(text)) if normalized(text.inner()).is_some() => {
-                may_be_times = true
+                may_be_times = true;
             }
             Expr::Literal(LiteralValue::String(text)) if has_timestamp => {
                 let moment = time::moment(text.inner())

@@ -24,7 +24,7 @@ impl Client {
                 match self.reach(node) {
                     Ok(()) => reached.push(node),
                     Err(error) if error.is_retriable() || error.is_outcome_unknown() => {
-                        missed.push((node, error))
+                        missed.push((node, error));
                     }
                     Err(error) => return Err(error),
                 }

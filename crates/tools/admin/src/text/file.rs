@@ -78,11 +78,17 @@ impl<R: Read> Read for Text<R> {
 }
 
 /// Returns all text of `input`. An error calls the input `name`.
+///
+/// # Errors
+/// The input cannot be read, or is no text.
 pub fn decode(name: &str, input: impl Read) -> Result<String> {
     io::read_to_string(Text::new(input)).with_context(|| format!("read {name}"))
 }
 
 /// Returns the text of a file.
+///
+/// # Errors
+/// As [`decode`].
 pub fn read(path: &Path) -> Result<String> {
     let name = path.display().to_string();
     decode(&name, File::open(path).with_context(|| format!("read {name}"))?)

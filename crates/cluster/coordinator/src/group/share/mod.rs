@@ -100,7 +100,7 @@ impl Policy for Share {
         shard.raise_share_epoch(at, &mut draft);
         if draft.group().members.is_empty() {
             draft.edit_partitions(at.view, |known| {
-                known.awaited.retain(|topic| at.view.topic(topic).is_some())
+                known.awaited.retain(|topic| at.view.topic(topic).is_some());
             });
         }
         let changes = draft.changes;

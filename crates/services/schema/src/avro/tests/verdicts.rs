@@ -93,7 +93,7 @@ fn finds_compatible_changes_that_change_values() {
         assert_eq!(new.incompatibilities(&old, Policy::Strict), []);
         new.hazards(&old)
     });
-    expect![[r#"
+    expect![[r"
         DECIMAL_SCALE_CHANGED at Order.f: the scale changes from 2 to 4: 12.34 is read as 0.1234
         DECIMAL_PRECISION_REDUCED at Order.f: the precision shrinks from 9 to 5 digits: longer values do not fit
         TIME_UNIT_CHANGED at Order.f: the unit changes from milliseconds to microseconds, and the stored number is not converted
@@ -101,7 +101,7 @@ fn finds_compatible_changes_that_change_values() {
         PRECISION_LOST at Order.f: long becomes double, which rounds large values: 9007199254740993 is read as 9007199254740992
         BYTES_READ_AS_STRING at Order.f: bytes become a string: what is not UTF-8, such as 0xFF, is replaced or makes the reader fail
         ENUM_SYMBOL_REPLACED at Order.f: symbol PAID is gone, and is read as NEW
-    "#]].assert_eq(&lines(found.map(|it| format!("{} at {}: {}", it.kind, it.path, it.problem))));
+    "]].assert_eq(&lines(found.map(|it| format!("{} at {}: {}", it.kind, it.path, it.problem))));
 }
 
 #[test]
