@@ -70,7 +70,8 @@ pub fn check(repo: &Repo) -> Result<Vec<Finding>> {
         {
             findings.push(Finding::new(file, index + 1, "doubles a pause", "use `chronik_runtime::backoff`"));
         }
-        for (word, remedy) in UNGUARDED.iter().filter(|_| is_among(&SERVING) && file.contains("/src/")) {
+        let unguarded: &[_] = if is_among(&SERVING) && file.contains("/src/") { &UNGUARDED } else { &[] };
+        for (word, remedy) in unguarded {
             let starts_word = |at: &usize| !code[..*at].ends_with(char::is_alphanumeric);
             if let Some(at) = code.match_indices(word).map(|(at, _)| at).find(starts_word) {
                 let problem = format!("`{word}` can block the last network thread while a disk hangs");

@@ -266,7 +266,11 @@ impl Raft {
     /// Returns the address at which the other voters call this node; `None` unless it is one of several voters.
     pub fn shared_address(&self) -> Option<Address> {
         let id = self.key().id;
-        self.address(id, &self.voter_endpoints(id)).filter(|_| self.is_voter() && !self.is_only_voter())
+        if self.is_voter() && !self.is_only_voter() {
+            self.address(id, &self.voter_endpoints(id))
+        } else {
+            None
+        }
     }
 
     /// Returns the id and control records for a snapshot of the state applied up to `end`. Returns `None` if `end` is

@@ -255,7 +255,7 @@ fn run(worker: &Mutex<Worker>, group: Group) {
         match step {
             None => return worker.lock().load.add(in_tasks, now),
             Some(Step::Task(task)) => drop(task.run()),
-            Some(Step::Job(job)) => match Blocked::count(&runtime).filter(|_| in_job.is_none()) {
+            Some(Step::Job(job)) => match in_job.is_none().then(|| Blocked::count(&runtime)).flatten() {
                 Some(blocked) => {
                     blocked.run(job.work);
                     in_job = Some(now.elapsed());
@@ -464,7 +464,8 @@ mod tests {
         let frozen = disk.lock();
         let (report, reports) = mpsc::channel();
         for cause in [Cause::File, Cause::Lock].repeat(8) {
-            let (disk, report) = (Arc::clone(&disk), report.clone());
+            let disk = Arc::clone(&disk);
+            let report = report.clone();
             let hanging = async move {
                 wait(cause, &mut || {
                     report.send("hangs").unwrap();

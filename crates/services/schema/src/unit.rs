@@ -48,7 +48,8 @@ impl Unit {
     pub(crate) fn change_to(self, new: Unit) -> Option<(&'static str, String)> {
         match (self, new) {
             (Unit::Scale(from), Unit::Scale(to)) if from != to => {
-                let (written, read) = (scaled(from), scaled(to));
+                let written = scaled(from);
+                let read = scaled(to);
                 let problem = format!("the scale changes from {from} to {to}: {written} is read as {read}");
                 Some(("DECIMAL_SCALE_CHANGED", problem))
             }

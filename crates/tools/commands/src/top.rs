@@ -260,7 +260,8 @@ mod tests {
         let ends = |all: &[i64]| -> Ends {
             (0..).zip(all).map(|(index, end)| (("a".to_owned(), index), *end)).collect()
         };
-        let (before, now) = (ends(&[10]), ends(&[13, 9000]));
+        let before = ends(&[10]);
+        let now = ends(&[13, 9000]);
         assert_eq!(written(&topic(&[Some(1), Some(2)]), &before, &now), None);
         assert_eq!(written(&topic(&[Some(1), None]), &before, &now), Some(3));
         assert_eq!(written(&topic(&[None, None]), &before, &now), None);

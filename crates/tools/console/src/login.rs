@@ -170,7 +170,9 @@ pub(crate) fn log_in(visit: &Visit) -> Result<Answer> {
         match visit.client_as(Some(security.clone())).brokers() {
             Ok(_) => {
                 let mut session = Session::new(user, mechanism, security, None);
-                session.account = account.filter(|_| matches!(mechanism, Mechanism::Scram(_)));
+                if matches!(mechanism, Mechanism::Scram(_)) {
+                    session.account = account;
+                }
                 let cookie = visit.console.sessions.begin(session);
                 let next = response::redirect(own_path(visit.field("next")));
                 return Ok(Answer::Other(with_cookie(visit, next, &cookie)));

@@ -51,7 +51,8 @@ fn a_user_who_is_deleted_loses_her_tokens_and_her_account() {
     };
     let create = |cluster: &mut Cluster, owner: &str, account| {
         let owner = name(owner);
-        let (requester, token_id) = (owner.clone(), owner.clone());
+        let requester = owner.clone();
+        let token_id = owner.clone();
         let token = DelegationTokenRecord { owner, requester, token_id, ..Default::default() };
         cluster.ask(CreateToken { token, lifetime_ms: 1000, renewal_ms: 1000, account }).is_ok()
     };

@@ -254,7 +254,10 @@ pub(super) fn fits_precision(mut bytes: Vec<u8>, precision: usize) -> bool {
 
 /// Returns the unscaled value of a number: in `size` bytes, or else in as few as possible.
 fn unscaled(text: &str, precision: usize, scale: usize, size: Option<usize>) -> Option<Json> {
-    let number = Decimal::parse(text).filter(|_| scale <= DIGITS_MAX)?;
+    if scale > DIGITS_MAX {
+        return None;
+    }
+    let number = Decimal::parse(text)?;
     let digits = number.unscaled(precision.min(DIGITS_MAX), scale)?;
     let mut bytes = vec![0; size.unwrap_or(0) + 1];
     bytes.extend(rebase(digits.bytes().map(|digit| digit - b'0'), 10, 256));

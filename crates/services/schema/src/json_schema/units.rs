@@ -28,7 +28,7 @@ pub(super) fn changes(new: &Schema, old: &Schema) -> Vec<Hazard> {
 struct Search<'a> {
     schemas: [&'a Schema; 2],
     /// The addresses of the sets that were compared.
-    seen: SortedSet<[Vec<usize>; 2]>,
+    seen: SortedSet<[Vec<*const Json>; 2]>,
     steps: usize,
     found: Vec<Hazard>,
 }
@@ -40,7 +40,9 @@ impl<'a> Search<'a> {
             return;
         }
         let sides = [self.expand(self.schemas[0], new), self.expand(self.schemas[1], old)];
-        if !self.seen.insert(sides.each_ref().map(|parts| parts.iter().map(|part| address(part.0)).collect()))
+        if !self
+            .seen
+            .insert(sides.each_ref().map(|parts| parts.iter().map(|part| ptr::from_ref(part.0)).collect()))
         {
             return;
         }
@@ -74,7 +76,7 @@ impl<'a> Search<'a> {
         let mut known = SortedSet::new();
         while let Some((part, document)) = open.pop() {
             self.steps += 1;
-            if known.insert(address(part)) {
+            if known.insert(ptr::from_ref(part)) {
                 all.push((part, document));
                 let branches =
                     ["oneOf", "anyOf", "allOf"].into_iter().filter_map(|key| part.get(key)?.as_array());
@@ -84,10 +86,6 @@ impl<'a> Search<'a> {
         }
         all
     }
-}
-
-fn address(part: &Json) -> usize {
-    ptr::from_ref(part).addr()
 }
 
 /// Resolves a reference that consists of a dependency's name, a JSON pointer, or both.

@@ -30,7 +30,10 @@ impl Log {
         let is_only_copied =
             copied_end > Offset::ZERO && self.producers.is_idle_since(producer_id, copied_end);
         // The batch may continue the copied sequence by chance, and must not overtake its own predecessor.
-        if let Some(code) = predecessor_error.filter(|_| is_only_copied && given != 0) {
+        if let Some(code) = predecessor_error
+            && is_only_copied
+            && given != 0
+        {
             return Err(ProducerError::PredecessorMissing { producer_id, given, code }.into());
         }
         let refusal = match checked {

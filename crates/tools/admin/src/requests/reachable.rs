@@ -19,7 +19,8 @@ impl Client {
     pub fn reachable_brokers(&mut self, items: &str) -> Result<Vec<NodeId>, Error> {
         let deadline = platform::elapsed() + FAILOVER_WAIT.min(self.timeout());
         loop {
-            let (mut reached, mut missed) = (Vec::new(), Vec::new());
+            let mut reached = Vec::new();
+            let mut missed = Vec::new();
             for node in self.retry(Client::brokers)? {
                 match self.reach(node) {
                     Ok(()) => reached.push(node),

@@ -81,10 +81,10 @@ impl Catalog {
 
     /// Makes readers of the built-in catalog trust the CA that `security` trusts for the registry's port.
     pub fn trusting(self, security: Option<&Security>) -> Catalog {
-        let Some(security) = security.filter(|_| self.files.is_some() && self.url.starts_with("https:"))
-        else {
+        let Some(security) = security else { return self };
+        if self.files.is_none() || !self.url.starts_with("https:") {
             return self;
-        };
+        }
         let settings = security.registry_settings();
         let authority = match settings.get("ssl.truststore.location") {
             _ if settings.contains_key("ssl.truststore.certificates") => Some(Authority::Elsewhere),
@@ -154,7 +154,7 @@ impl Reader {
 /// Returns the absolute path of a file that holds certificates as PEM.
 fn pem_path(path: &Path) -> Option<String> {
     let is_pem = file::read(path).ok()?.contains("-----BEGIN CERTIFICATE-----");
-    Some(std::path::absolute(path).ok().filter(|_| is_pem)?.display().to_string())
+    is_pem.then_some(std::path::absolute(path).ok()?.display().to_string())
 }
 
 fn duckdb(catalog: &Catalog, name: &str) -> String {

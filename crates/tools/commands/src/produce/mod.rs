@@ -208,7 +208,8 @@ fn produce(
     let send =
         |sender: &mut Sender, number: u64, partition: Option<i32>, record: NewRecord<'_>| -> Result<()> {
             sender.refresh();
-            let line = Line { partition, deleted_key: record.key.filter(|_| record.value.is_none()) };
+            let line =
+                Line { partition, deleted_key: if record.value.is_none() { record.key } else { None } };
             let placement =
                 arguments.placing.place(line, &arguments.topic, sender.topic().partitions.len(), usual);
             Ok(sender.send(number, placement.with_context(|| format!("line {number}"))?, record)?)

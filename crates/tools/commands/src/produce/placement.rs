@@ -52,7 +52,10 @@ impl Placing {
             }
             return Ok(Placement::Partition(partition));
         }
-        if let Some(key) = line.deleted_key.filter(|_| count > 1 && usual.is_none()) {
+        if let Some(key) = line.deleted_key
+            && count > 1
+            && usual.is_none()
+        {
             bail!(
                 "a tombstone deletes its key only in its own partition, and clients hash keys differently; give \
                  --partitioner murmur2 (Java), crc32 (librdkafka) or fnv1a (sarama), or the --partition that `chronik \

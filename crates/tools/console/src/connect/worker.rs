@@ -82,12 +82,16 @@ impl Connector {
     }
 
     pub(super) fn redactor(&self) -> Redactor<'_> {
-        Redactor::new(self.info.as_ref().filter(|_| self.is_readable).map(|info| &info.config))
+        let info = if self.is_readable { self.info.as_ref() } else { None };
+        Redactor::new(info.map(|info| &info.config))
     }
 
     /// Returns the topics of a sink that lists them. Any other connector may handle the records of any topic.
     fn topics(&self) -> Option<Vec<&str>> {
-        let config = &self.info.as_ref().filter(|_| self.status.kind.as_deref() == Some("sink"))?.config;
+        if self.status.kind.as_deref() != Some("sink") {
+            return None;
+        }
+        let config = &self.info.as_ref()?.config;
         let listed = config.get("topics")?.as_deref().filter(|topics| !topics.trim().is_empty())?;
         Some(listed.split(',').map(str::trim).collect())
     }
