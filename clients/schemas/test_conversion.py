@@ -15,7 +15,7 @@ from harness.registry import ORDER
 from harness.tools import chronik
 
 pytestmark = pytest.mark.chronik_only
-EPOCH = datetime.datetime(1970, 1, 1, tzinfo=datetime.timezone.utc)
+EPOCH = datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC)
 PRICE = {"type": "bytes", "logicalType": "decimal", "precision": 20, "scale": 2}
 
 

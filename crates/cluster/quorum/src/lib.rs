@@ -45,7 +45,7 @@ mod vote;
 mod warnings;
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicI16, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI16, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -118,6 +118,8 @@ pub struct Quorum {
     sending: AtomicUsize,
     /// A copy of raft's `kraft.version`, so that answering a new client does not wait for the quorum's lock.
     kraft_version: AtomicI16,
+    /// Whether this process is known to be the one at its address in the voter set (`original.rs`).
+    holds_address: AtomicBool,
     contacts: Contacts,
     counters: Counters,
     balance_metrics: BalanceMetrics,
@@ -245,6 +247,7 @@ impl Quorum {
             fetches: Changes::default(),
             sending: AtomicUsize::new(0),
             kraft_version: AtomicI16::new(state.raft.kraft_version()),
+            holds_address: AtomicBool::new(false),
             contacts: Contacts::default(),
             counters: Counters::default(),
             balance_metrics: BalanceMetrics::default(),

@@ -86,6 +86,8 @@ fn without_secrets(mut error: clap::Error) -> clap::Error {
         };
         let shown = match text.split_once('=') {
             Some((key, _)) if is_secret(key) => format!("{key}=[hidden]"),
+            // An address such as `user:password@host` may lack the scheme.
+            _ if !text.contains("://") => hide_url_passwords(&format!("://{text}")).split_off("://".len()),
             _ => hide_url_passwords(text),
         };
         error.insert(kind, ContextValue::String(shown));

@@ -204,12 +204,9 @@ async fn start(
     let network = Arc::clone(&env.network);
     let (hold, dial) = env.hold_connections().await;
     let node = Node::boot(env, options)?;
-    if may_be_copy && let Some(address) = node.find_original(dial).await {
+    if may_be_copy && let Err(reason) = node.check_original(dial).await {
         node.tasks().cancel();
-        anyhow::bail!(
-            "node {id} of this cluster is already running at {address}, and this is a copy of it. Stop that one first. \
-             To add a node, start it with empty directories and a node.id of its own"
-        );
+        anyhow::bail!(reason);
     }
     listen(Listener::Controller)?;
     drop(hold);

@@ -12,7 +12,7 @@ use chronik_broker_core::replicas::replication::Key;
 use chronik_client::Error;
 use chronik_client::peers::Purpose;
 use chronik_client::route::{Leader, TopicRef};
-use chronik_log::ProducerSummary;
+use chronik_log::{Log, ProducerSummary};
 use chronik_records::batch::{
     Entries, Entry, Header, OwnedHeader, Validated, has_records_of, is_created_apart,
 };
@@ -36,9 +36,10 @@ use crate::unmoved::Producers;
 const CONNECTIONS: u64 = 8;
 /// The most bytes that a mirror has in flight. Further batches are refused, and their producers retry.
 const IN_FLIGHT_BYTES_MAX: usize = 64 << 20;
+const PASSED_IDS_MAX: usize = 100_000;
 /// The last version of Produce that identifies topics by name and does not implicitly add partitions to transactions.
 const VERSION_MAX: i16 = 11;
-const SHARED_ID: &str = "A producer of the mirror's source has the same producer id. This producer can write after the \
+const SHARED_ID: &str = "A producer of the mirror's source may have the same producer id. This producer can write after the \
                          cut-over, or after a restart.";
 
 /// A batch that is admitted for forwarding.
@@ -77,6 +78,14 @@ fn may_share(mirror: &Mirror, id: ProducerId) -> bool {
     (ProducerId(0)..mirror.coordinators.cluster.config.load().transactions.producer_id_min).contains(&id)
 }
 
+/// Whether a batch begins a later epoch than the log knows for its producer id.
+fn would_fence(log: &Log, batch: Header<'_>) -> bool {
+    let is_older = |one: ProducerSummary| {
+        one.producer_id == batch.producer_id() && one.producer_epoch < batch.producer_epoch()
+    };
+    batch.base_sequence() == 0 && log.producers().any(is_older)
+}
+
 /// The batches that this broker is forwarding for a mirror, and the producers that still write to the source.
 #[derive(Default)]
 pub(crate) struct Forwarded {
@@ -87,6 +96,9 @@ pub(crate) struct Forwarded {
     /// The ids that both a producer of the source and one of this cluster use in a partition. None of their batches is
     /// forwarded: the source would take a later one for its own producer's, and a raised epoch would fence that producer.
     shared_ids: SortedSet<(Key, ProducerId)>,
+    /// The ids that might have been shared, and whose batches this broker has forwarded. Only these may raise an epoch
+    /// that the log knows.
+    passed_ids: SortedSet<(Key, ProducerId)>,
 }
 
 impl Forwarded {
@@ -219,8 +231,14 @@ impl Mirrors {
         let at_source = TopicRef::Name(Arc::clone(&partition.name.topic)).partition(key.1);
         let leader = mirror.source.leader(&at_source).map_err(|error| refused_by_source(&error))?;
         let id = batch.header().producer_id();
-        let has_namesake =
-            may_share(&mirror, id) && partition.with_log(|log, _| log.has_namesake_of(&batch)) == Some(true);
+        let is_suspect = may_share(&mirror, id);
+        let has_namesake = is_suspect && {
+            let has_passed = mirror.forwarded.lock().passed_ids.contains(&(key, id));
+            let check = |log: &mut Log, _| {
+                log.has_namesake_of(&batch) || !has_passed && would_fence(log, batch.header())
+            };
+            partition.with_log(check) == Some(true)
+        };
         {
             let forwarded = &mut *mirror.forwarded.lock();
             if has_namesake {
@@ -228,6 +246,9 @@ impl Mirrors {
             }
             if forwarded.shared_ids.contains(&(key, id)) {
                 return Err(Refused::retriable(SHARED_ID));
+            }
+            if is_suspect && forwarded.passed_ids.len() < PASSED_IDS_MAX {
+                forwarded.passed_ids.insert((key, id));
             }
             if forwarded.bytes > IN_FLIGHT_BYTES_MAX {
                 return Err(Refused::retriable(

@@ -25,6 +25,7 @@ fn handle(context: &RequestContext, request: Request) -> Result<Response, Comman
     let cluster = context.cluster();
     let served = if context.client.peer.listener == Listener::Broker { BROKERS } else { CONTROLLERS };
     if served == CONTROLLERS {
+        cluster.quorum.note_asker(&context.header.client_id);
         context.authorize_cluster(Operation::Alter)?;
     }
     if request.endpoint_type != served {

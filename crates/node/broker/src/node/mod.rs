@@ -295,11 +295,29 @@ impl Node {
         &self.core.cluster.supervisor
     }
 
-    /// Returns the host and port of a running voter of which this node is a copy. Call this before the controller
-    /// listeners listen, or the node would find itself.
-    pub async fn find_original(&self, dial: Dial) -> Option<String> {
-        let address = self.core.cluster.quorum.find_original(dial).await?;
-        Some(format!("{}:{}", address.host, address.port))
+    /// Checks that this node is no copy of a running voter, and halts the node if such a voter turns up later. `dial`
+    /// connects to controllers. Call this before the controller listeners listen, or it waits for their answer.
+    ///
+    /// # Errors
+    /// The original is running.
+    pub async fn check_original(&self, dial: Dial) -> Result<(), String> {
+        let cluster = Arc::clone(&self.core.cluster);
+        let id = self.id();
+        let explain = move |host: &str, port: u16| {
+            format!(
+                "node {id} of this cluster is already running at {host}:{port}, and this is a copy of it. Stop that one \
+                 first. To add a node, start it with empty directories and a node.id of its own"
+            )
+        };
+        if let Some(at) = cluster.quorum.find_original(Arc::clone(&dial)).await {
+            return Err(explain(&at.host, at.port));
+        }
+        self.tasks().spawn(async move {
+            if let Some(at) = cluster.quorum.await_original(dial).await {
+                cluster.env.halt(&explain(&at.host, at.port));
+            }
+        });
+        Ok(())
     }
 
     /// The node's own metrics.
