@@ -138,7 +138,8 @@ fn fetch(listener: &ListenerSecurity) -> Result<Token> {
     let login = JaasEntry::own(&listener.sasl)?;
     let Some(url) = config.url.as_deref() else { return Ok(Token::unsigned(&login, now())?) };
     let token = if url.starts_with("file:") {
-        Token::of_text(&String::from_utf8_lossy(&url::read(url, &Query::get(&login))?))
+        let bytes = url::read(url, &Query::get(&login))?;
+        Token::of_text(chronik_types::encoding::utf_8(&bytes).with_context(|| url.to_string())?)
     } else {
         let (authorization, form) = grant(config, &login)?;
         let query = Query {

@@ -86,11 +86,7 @@ pub fn is_transient(error: &anyhow::Error) -> bool {
 pub fn read(url: &str, query: &Query<'_>) -> Result<Bytes> {
     if let Some(path) = url.strip_prefix("file:") {
         let path = Path::new(path.strip_prefix("//").unwrap_or(path));
-        let action = || format!("read {}", path.display());
-        let bytes = std::fs::read(path).with_context(action)?;
-        return Ok(Bytes::copy_from_slice(
-            chronik_types::encoding::without_mark(&bytes).with_context(action)?,
-        ));
+        return Ok(std::fs::read(path).with_context(|| format!("read {}", path.display()))?.into());
     }
     block_on(send(request(url, query)?)).with_context(|| url.to_owned())
 }
