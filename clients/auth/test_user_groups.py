@@ -4,6 +4,7 @@ The controller is a node of its own, so that every change is forwarded to it. `t
 """
 
 import base64
+import contextlib
 import http.client
 import itertools
 import json
@@ -210,9 +211,10 @@ def test_keys_for_table_files_end_with_the_login_that_got_them(node, run, holder
     assert reads(second := kept.ask("GET", path)) and not reads(first)
     run("user delete dan")
     proc.wait_until("the keys end with the user", lambda: not reads(second))
-    # A connection remembers its login for a minute.
-    status, late = kept.send("GET", path)
-    assert status == 401 or not reads(late)
+    # The node closes the connection of a deleted user, which may not have happened yet.
+    with contextlib.suppress(ConnectionError):
+        status, late = kept.send("GET", path)
+        assert status == 401 or not reads(late)
     loaded = proc.eventually(load_with_short_token)
     proc.wait_until("the keys end with the token", lambda: not reads(loaded), every=0.2)
 

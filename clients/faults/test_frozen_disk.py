@@ -102,8 +102,10 @@ def test_the_other_disk_and_metadata_keep_answering(servers, acks, processors, m
         "acks=1": producing(topic, healthy, 1), "acks=all": producing(topic, healthy, -1),
         "Fetch": fetching(topic, healthy)}.items()}
     # These may wait a moment for requests that are stuck, so they only have to be answered during the freeze.
-    patient = [Caller(servers, broker, lambda connection: connection.call("ListGroups", 0)),
+    patient = [Caller(servers, broker, lambda connection: connection.call("DescribeCluster", 0)),
                Caller(servers, broker, lambda _: urllib.request.urlopen(f"{broker.console}/metrics").read())]
+    # The metrics include the quorum's, which wait for the metadata log's disk.
+    patient = patient if metadata == "healthy" else patient[:1]
     load.wait_for_progress([*stuck, *free.values(), *patient])
     with disk.frozen():
         for caller in free.values():
