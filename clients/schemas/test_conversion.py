@@ -4,6 +4,7 @@ import datetime
 import decimal
 import io
 import json
+import subprocess
 import sys
 import urllib.request
 import uuid
@@ -100,3 +101,21 @@ def test_diff_shows_a_change_in_a_reference(node):
     added = [line for line in chronik("schema", "diff", "parcel", "-b", node.bootstrap).split("\n") if line[:2] == "+ "]
     assert "+ reference Address: address, version 2" in added
     assert any('"zip"' in line for line in added)
+
+
+def test_what_would_be_stored_as_something_else_is_refused(node):
+    def refused(*arguments, stdin):
+        command = [install.chronik_binary(), "produce", topic, "-b", node.bootstrap, *map(str, arguments)]
+        ended = subprocess.run(command, input=stdin, capture_output=True, text=True, check=False)
+        assert ended.returncode == 1
+        return ended.stderr
+
+    topic, file = client.create_topic(node.bootstrap, "refused"), node.directory / "price.avsc"
+    file.write_text(json.dumps(PRICE))
+    for amount in ["£12", "1\u00a0234"]:
+        assert "without quotes" in refused("--value-schema", file, stdin=json.dumps(amount))
+    topic, file = client.create_topic(node.bootstrap, "refused"), node.directory / "two.proto"
+    file.write_bytes(b'syntax = "proto3";\r// Two alike\rmessage M { int32 a = 1; }\rmessage N { int32 a = 1; }\r')
+    chronik("produce", topic, "-b", node.bootstrap, "--value-schema", file, "--message", "N", stdin='{"a": 1}')
+    export = chronik("consume", topic, "-b", node.bootstrap, "-o", "json")
+    assert "--message" in refused("--json", "--value-schema", "latest", stdin=export)

@@ -66,7 +66,7 @@ struct Row<'a> {
     bytes: Option<u64>,
     /// How fast the committed offsets of all groups advance.
     reads_per_second: Option<f64>,
-    /// The lag of the group that lags most; `None` if no group has offsets for the topic.
+    /// The lag of the group that lags most; `None` if no group has offsets for the topic, or a partition has no leader.
     lag: Option<i64>,
 }
 
@@ -140,6 +140,7 @@ fn rows<'a>(oldest: &Sample, before: &Sample, now: &'a Sample) -> Vec<Row<'a>> {
             *lag = (*lag).max(total.known_lag());
         }
     }
+    let is_partial = |topic: &Topic| topic.partitions.iter().any(|partition| partition.leader.is_none());
     // A topic that retention has shrunk gets a byte rate of zero, not a negative one.
     let row = |topic: &'a Topic| {
         let records = written(topic, &before.ends, &now.ends);
@@ -149,7 +150,7 @@ fn rows<'a>(oldest: &Sample, before: &Sample, now: &'a Sample) -> Vec<Row<'a>> {
         Row {
             topic,
             reads_per_second: read.map(|(records, _)| records / since(oldest)),
-            lag: read.and_then(|(_, lag)| lag),
+            lag: read.and_then(|(_, lag)| if is_partial(topic) { None } else { lag }),
             records_per_second: records.map(|records| records as f64 / seconds),
             bytes_per_second: more.map(|more| more as f64 / seconds),
             bytes,

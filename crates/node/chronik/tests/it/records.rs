@@ -100,3 +100,15 @@ fn a_topic_that_will_not_be_created_is_reported() {
     let node = Node::start(&data, &["auto.create.topics.enable=false"]);
     assert!(refusal(&node, "produce oders", "x\n").contains("`chronik topic create oders`"));
 }
+
+#[test]
+fn a_time_before_1970_is_before_every_record() {
+    let (_dir, data) = data_dir();
+    let node = Node::start(&data, &[]);
+    run(&node, "produce orders", "tea\n");
+    for time in ["1969-12-31T23:59:59.999Z", "1970-01-01T00:00+02:00"] {
+        assert_eq!(run(&node, &format!("consume orders --from {time}"), ""), "tea\n");
+        run(&node, &format!("topic trim orders --before {time} --execute"), "");
+        assert_eq!(run(&node, "consume orders", ""), "tea\n");
+    }
+}

@@ -76,7 +76,8 @@ fn needs_mark(text: &str) -> bool {
 }
 
 fn looks_like_text(text: &str) -> bool {
-    looks_like_number(text) || (!text.is_empty() && text.bytes().all(|byte| matches!(byte, b' '..=b'~')))
+    let is_printable = !text.is_empty() && text.bytes().all(|byte| matches!(byte, b' '..=b'~'));
+    is_printable || looks_like_number(&text.replace(['£', '¥', '¢', '\u{a0}'], ""))
 }
 
 /// Returns whether a person would see a number in `text`, in the spelling of any country.

@@ -147,7 +147,7 @@ fn moves_in(client: &mut Client, all: &Wanted, to: &To, current: &Current) -> Re
     let millis = timestamp(to)?;
     let starts = client.every_offset(all, At::Beginning)?;
     let ends = client.every_offset(all, At::End)?;
-    let by_time = millis.map(|millis| client.every_offset(all, At::Timestamp(millis))).transpose()?;
+    let by_time = millis.map(|millis| client.every_offset(all, At::Timestamp(millis.max(0)))).transpose()?;
     let mut moves = Vec::new();
     for key in all.iter().flat_map(|(topic, indexes)| indexes.iter().map(|index| (topic.clone(), *index))) {
         let topic = &key.0;

@@ -96,7 +96,7 @@ pub(super) fn fetch_as(
         when: |error| error.code() != THROTTLED && Client::is_transient(error),
         ..client.at_leaders()
     };
-    let results = client.block_on(client.topics.fetch(&partitions, &from, read, retry));
+    let results = client.await_leaders(&partitions, client.topics.fetch(&partitions, &from, read, retry));
     let mut all = Vec::new();
     for (partition, result) in partitions.iter().zip(results) {
         match result.and_then(chronik_client::fetch::Fetched::unless_stuck) {

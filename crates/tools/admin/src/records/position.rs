@@ -97,7 +97,8 @@ pub fn positions(
             }
             From::Last(count) => starts_of_last(client, topic, &positions, count, isolation)?,
             From::Time(time) => {
-                let found = client.offsets(topic, partitions, At::Timestamp(time.0), isolation)?;
+                // In a request, negative times stand for places such as the end.
+                let found = client.offsets(topic, partitions, At::Timestamp(time.0.max(0)), isolation)?;
                 each.zip(found).map(|(position, found)| found.offset.unwrap_or(position.end)).collect()
             }
         })

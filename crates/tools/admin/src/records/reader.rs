@@ -96,7 +96,7 @@ impl Reader {
         if !matches!(error, Error::Refused { code: ErrorCode::OffsetOutOfRange, .. }) {
             return Err(error);
         }
-        let topic = client.topic(&self.topic.name, false)?;
+        let topic = client.retry(|client| client.topic_now(&self.topic.name, false))?;
         if topic.id != self.topic.id {
             note!("warning: topic {} was deleted and created again", topic.name);
             self.positions.retain(|position| topic.partition(position.partition).is_some());

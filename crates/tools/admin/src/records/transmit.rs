@@ -75,8 +75,10 @@ pub(super) fn transmit(
     // Also retry if the topic is missing: the broker that is asked for the leaders may not know a new topic yet.
     let when = |error: &_| matches!(error, chronik_client::Error::Missing) || Client::is_transient(error);
     let retry = Retry { when, ..client.at_leaders() };
-    let results =
-        client.block_on(topics.scatter(partitions, Purpose::TopicRequests(topics.user), retry, &call));
+    let results = client.await_leaders(
+        partitions,
+        topics.scatter(partitions, Purpose::TopicRequests(topics.user), retry, &call),
+    );
     let may_be_stored = possible_writes.lock().iter().map(|count| *count > 0).collect();
     let throttle = Duration::from_millis(u64::from(throttle_ms.lock().unsigned_abs()));
     Transmitted { results, may_be_stored, throttle }

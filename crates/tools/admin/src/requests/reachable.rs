@@ -5,7 +5,7 @@ use std::time::Duration;
 use chronik_types::NodeId;
 
 use super::{Client, Error};
-use crate::{note, platform};
+use crate::{Topic, note, platform};
 
 /// How long to wait for a broker that is down to be fenced, after which other brokers do its work.
 const FAILOVER_WAIT: Duration = Duration::from_secs(12);
@@ -41,6 +41,25 @@ impl Client {
                 note!("the {items} of broker {node} are unknown: {error}");
             }
             return Ok(reached);
+        }
+    }
+
+    /// Returns a topic's metadata, and those of the `wanted` partitions that still lack a leader after a failover's
+    /// time. An empty `wanted` stands for all partitions.
+    ///
+    /// # Errors
+    /// The topic does not exist or may not be described.
+    pub fn topic_in_part(&mut self, name: &str, wanted: &[i32]) -> Result<(Topic, Vec<i32>), Error> {
+        let deadline = self.env().elapsed() + FAILOVER_WAIT.min(self.timeout());
+        loop {
+            let topic = self.retry(|client| client.topic_now(name, false))?;
+            let offline = topic.partitions.iter().filter(|one| one.leader.is_none()).map(|one| one.index);
+            let offline: Vec<i32> =
+                offline.filter(|index| wanted.is_empty() || wanted.contains(index)).collect();
+            if offline.is_empty() || self.env().elapsed() >= deadline {
+                return Ok((topic, offline));
+            }
+            self.sleep(PAUSE);
         }
     }
 

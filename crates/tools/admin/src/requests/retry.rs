@@ -1,5 +1,7 @@
 //! Retries transient errors with exponential backoff until the deadline.
 
+use std::time::Duration;
+
 use chronik_client::peers::CallError;
 use chronik_client::route::{PartitionRef, TopicRef};
 use chronik_client::topic_client::Retry;
@@ -9,6 +11,9 @@ use chronik_runtime::env::Stage;
 use super::{Client, Error};
 
 const BACKOFF: Backoff = Backoff::from_millis(20, 500);
+
+/// How long a call to a leader may take before the leader is looked up again.
+const LOOK_AGAIN_AFTER: Duration = Duration::from_secs(2);
 
 impl Client {
     /// Calls `attempt` until it succeeds, fails with a non-retriable error, or the client's timeout has passed since
@@ -51,6 +56,20 @@ impl Client {
             backoff: BACKOFF,
             when: Client::is_transient,
         }
+    }
+
+    /// Waits for calls to the leaders of `partitions`, which are of one topic. While that takes long, the leaders are
+    /// looked up again, so that a call to a broker that hangs is abandoned once the broker is replaced.
+    pub(crate) fn await_leaders<T>(&self, partitions: &[PartitionRef], calls: impl Future<Output = T>) -> T {
+        let watch = async {
+            loop {
+                self.env().sleep(LOOK_AGAIN_AFTER).await;
+                let topics = partitions.iter().take(1).map(|one| one.topic.clone()).collect();
+                // A failure changes nothing: the calls have their own timeout.
+                let _ = self.topics.route.refresh(topics).await;
+            }
+        };
+        self.block_on(chronik_runtime::wait::run_until(calls, watch)).expect("the watch never ends")
     }
 
     /// Whether a failed call to a leader is worth retrying. A refused login and a missing topic are not, so that the

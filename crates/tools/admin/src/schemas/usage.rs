@@ -26,9 +26,9 @@ pub fn scan(
     last: Option<i64>,
     mut each: impl FnMut(i32, &Record<'_>) -> Result<()>,
 ) -> Result<Vec<i32>> {
-    let topic = client.topic(topic, false)?;
+    let (topic, unread) = client.topic_in_part(topic, &[])?;
     let indexes = topic.partitions.iter().map(|partition| partition.index);
-    let (partitions, unread): (Vec<i32>, Vec<i32>) = indexes.partition(|index| topic.leader(*index).is_ok());
+    let partitions: Vec<i32> = indexes.filter(|index| !unread.contains(index)).collect();
     let span =
         Span { from: last.map_or(From::Beginning, From::BeforeEnd), until: None, committed: &Offsets::new() };
     for mut position in positions(client, &topic, &partitions, &span, Isolation::ReadCommitted)? {

@@ -64,7 +64,7 @@ pub struct Arguments {
     #[arg(long, requires = "share")]
     reject: bool,
     /// Only records with this key; Chronik's brokers search for it, and are much faster from the second search on
-    #[arg(long, short, value_name = "TEXT")]
+    #[arg(long, short, allow_hyphen_values = true, value_name = "TEXT")]
     key: Option<String>,
     /// Only records whose key, value or headers match this regular expression
     #[arg(long, value_name = "REGEX")]
@@ -122,17 +122,26 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     }
     let span = Span { from: arguments.from, until: arguments.until, committed: &committed };
     let mut sources = Vec::new();
+    let mut unread = Vec::new();
     for name in &names {
-        let topic = client.topic(name, false)?;
+        let (topic, offline) = client.topic_in_part(name, &arguments.partition)?;
         let mut partitions = arguments.partition.clone();
         if partitions.is_empty() {
             partitions = topic.partitions.iter().map(|partition| partition.index).collect();
+        }
+        // A reader that follows has no end at which it could report them, so it must wait for their leaders.
+        if !arguments.follows() {
+            partitions.retain(|index| !offline.contains(index));
+            unread.extend(offline.iter().map(|index| format!("{name}-{index}")));
         }
         let mut source = Source::new(arguments, topic.clone());
         let positions = source.reader.assign(&mut client, topic, &partitions, &span)?;
         let reads_all_there_is =
             !arguments.follows() && arguments.group.is_none() && arguments.until.is_none();
-        if reads_all_there_is && let Some(note) = empty_note(name, &positions) {
+        if reads_all_there_is
+            && offline.is_empty()
+            && let Some(note) = empty_note(name, &positions)
+        {
             note!("{note}");
         }
         sources.push(source);
@@ -149,6 +158,9 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let mut reader = Reading { arguments, client, decoding: Decoding::new(arguments), left, progress };
     let result = reader.run(&mut sources, printer);
     reader.progress.finish();
+    if result.is_ok() && !unread.is_empty() {
+        bail!("not read, for lack of a leader: {}; see `chronik cluster status`", unread.join(", "));
+    }
     let failure = arguments.expression.as_ref().and_then(Expression::failure);
     if let Some(failure) = failure
         && reader.left == left

@@ -5,7 +5,7 @@
 
 use anyhow::Result;
 use chronik_admin::group::coordinator;
-use chronik_admin::group::{Kind, Row, Total, describe, find_oldest, rows_of};
+use chronik_admin::group::{Kind, Row, Total, describe, find_oldest, rows_now};
 use chronik_admin::queue::status;
 use chronik_admin::text::counted;
 use chronik_admin::view::{self, Cell, View};
@@ -26,7 +26,10 @@ pub struct Arguments {
 pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
     let mut client = connect.client();
     let groups = if arguments.groups.is_empty() {
-        client.retry(coordinator::list)?.into_iter().map(|listed| listed.group).collect()
+        let brokers = client.reachable_brokers("groups")?;
+        let listed = client.retry(|client| coordinator::list_at(client, &brokers))?;
+        client.note_missing_coordinators("__consumer_offsets", "groups");
+        listed.into_iter().map(|listed| listed.group).collect()
     } else {
         arguments.groups.clone()
     };
@@ -37,7 +40,7 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
         if described.kind == Kind::Share {
             queues.push((group, status(&mut client, group)?));
         } else {
-            rows.extend(rows_of(&mut client, &described)?);
+            rows.extend(rows_now(&mut client, &described)?);
         }
     }
     find_oldest(&mut client, &mut rows);
@@ -47,6 +50,9 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
             .flat_map(|(group, status)| view::groups::queue(group, &status.rows, &status.dead).objects());
         return printer
             .document(&view::groups::lag(&rows).objects().into_iter().chain(queues).collect::<Value>());
+    }
+    if groups.is_empty() {
+        return printer.line(chronik_admin::facts::if_empty(&mut client, "groups", "no committed offsets"));
     }
     if !rows.is_empty() || queues.is_empty() {
         print(&rows, printer)?;

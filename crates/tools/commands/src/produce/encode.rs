@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 use chronik_admin::schemas::Registry;
 use chronik_registry::framing::{Identifier, Part};
 use chronik_registry::model::SchemaId;
-use chronik_schema::{Json, Schema};
+use chronik_schema::{Format, Json, Schema};
 
 use super::Arguments;
 use super::json::Parts;
@@ -17,6 +17,8 @@ pub struct Encoder {
     schema: Schema,
     /// The position of a Protobuf message in its file.
     message: Vec<u32>,
+    /// Whether the schema is Protobuf, and the user has not named the message.
+    assumes_message: bool,
     /// The bytes that identify the schema in a record: its identifier and, for Protobuf, the message's indexes.
     frame: Vec<u8>,
     is_in_header: bool,
@@ -63,7 +65,9 @@ impl Encoder {
         let identifier =
             if is_in_header { Identifier::Guid(stored.content.guid()) } else { Identifier::Id(id) };
         identifier.write(schema.format(), &message, &mut frame);
-        Ok(Encoder { part, schema, message, frame, is_in_header })
+        let assumes_message =
+            schema.format() == Format::Protobuf && (part == Part::Key || arguments.message.is_none());
+        Ok(Encoder { part, schema, message, assumes_message, frame, is_in_header })
     }
 
     /// Encodes the JSON in the record's key or value in place. A null is left as it is. If the record is from an
@@ -75,6 +79,17 @@ impl Encoder {
         let json = if let Some(decoded) =
             exported.and_then(|line| line.get(self.part.of("decodedKey", "decodedValue")))
         {
+            let header = record.headers.iter().rfind(|(key, _)| key == self.part.header().as_bytes());
+            let frame = header.and_then(|(_, value)| value.as_deref()).unwrap_or(text);
+            // After the identifier, a zero stands for the first message of a Protobuf file.
+            let is_first =
+                Identifier::read(frame).is_none_or(|(_, rest)| rest.first().is_none_or(|byte| *byte == 0));
+            if self.assumes_message && !is_first {
+                return Err(format!(
+                    "the {name} was not written as the first message of its Protobuf schema; name a value's message with \
+                     --message"
+                ));
+            }
             // This header names the old schema, and readers would prefer it to the new id.
             record.headers.retain(|(key, _)| key != self.part.header().as_bytes());
             decoded

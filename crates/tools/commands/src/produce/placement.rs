@@ -56,11 +56,13 @@ impl Placing {
             && count > 1
             && usual.is_none()
         {
+            // A key that a schema has encoded is searched for by its JSON, which the user has written.
+            let text = str::from_utf8(key).ok().filter(|text| !text.contains(char::is_control));
             bail!(
                 "a tombstone deletes its key only in its own partition, and clients hash keys differently; give \
                  --partitioner murmur2 (Java), crc32 (librdkafka) or fnv1a (sarama), or the --partition that `chronik \
                  consume {topic} --key {} --print partition` shows",
-                quoted(&String::from_utf8_lossy(key))
+                text.map_or_else(|| "KEY".to_owned(), |text| quoted(text).to_string())
             );
         }
         Ok(Placement::ByKey(usual.unwrap_or_default()))

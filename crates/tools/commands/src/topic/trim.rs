@@ -33,7 +33,7 @@ pub struct Arguments {
 
 pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
     let mut client = connect.client();
-    let topic = client.topic(&arguments.topic, false)?;
+    let (topic, _) = client.topic_in_part(&arguments.topic, &arguments.partition)?;
     let mut indexes: Vec<i32> = topic.partitions.iter().map(|partition| partition.index).collect();
     if let Some(missing) = arguments.partition.iter().find(|index| !indexes.contains(index)) {
         bail!(Error::MissingPartition { topic: topic.name, partition: *missing, count: indexes.len() });
