@@ -1,12 +1,13 @@
 """`chronik produce` and `consume`, judged by kcat: the same seeded input must give the same records."""
 
 import shlex
+import signal
 import subprocess
 
 import pytest
 from confluent_kafka import Producer
 
-from harness import install, proc
+from harness import client, install, proc
 from harness.client import unique
 from harness.tools import chronik
 
@@ -95,3 +96,26 @@ def test_a_reader_goes_on_after_retention_and_into_new_partitions(broker, rng):
     printed = reader.stdout.read().decode().splitlines()
     assert reader.wait() == 0
     assert sorted(printed, key=lambda line: line.split()[0])[-20:] == records(broker, topic)
+
+
+@pytest.mark.long
+def test_the_commands_outlast_a_leader_that_hangs(servers):
+    def spawn(line):
+        command = [install.chronik_binary(), *line.split(), "-b", bootstrap]
+        return proc.spawn(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+
+    cluster = servers.cluster().start()
+    victim = cluster.leader() % 3 + 1
+    others = [id_ for id_ in cluster.nodes if id_ != victim]
+    bootstrap = ",".join(cluster.nodes[id_].bootstrap for id_ in [victim, *others])
+    topic = client.create_topic(cluster.bootstrap, "hung", assignment=[[victim, *others]])
+    writer = spawn(f"produce {topic}")
+    writer.stdin.write(b"before\n")
+    writer.stdin.flush()
+    proc.wait_until("the first record", lambda: "before" in run(cluster, f"consume {topic}"))
+    cluster.nodes[victim].process.send_signal(signal.SIGSTOP)
+    reader = spawn(f"consume {topic} -n 1")
+    writer.communicate(b"after\n")
+    assert (writer.returncode, reader.communicate()[0], reader.returncode) == (0, b"before\n", 0)
+    cluster.nodes[victim].process.send_signal(signal.SIGCONT)
+    assert [message.value() for message in client.read_messages(cluster.bootstrap, topic)] == [b"before", b"after"]

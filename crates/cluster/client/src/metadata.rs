@@ -49,6 +49,9 @@ pub struct MetadataRoute {
 struct RouteState {
     /// The bootstrap server that responded last.
     server: Option<Arc<Channel>>,
+    /// How many bootstrap servers have been passed over, and whether `server` is one of them.
+    passed: usize,
+    is_passed: bool,
     brokers: SortedMap<NodeId, Broker>,
     topics: SortedMap<TopicRef, Arc<Topic>>,
 }
@@ -78,6 +81,13 @@ impl MetadataRoute {
         self.state.lock().server.is_some()
     }
 
+    /// Makes the next request begin with another bootstrap server, because the current one may hang.
+    pub fn pass_server(&self) {
+        let mut state = self.state.lock();
+        state.passed += 1;
+        state.is_passed = true;
+    }
+
     /// Returns the brokers of the last response, with the addresses that they advertise.
     pub fn brokers(&self) -> Vec<Broker> {
         self.state.lock().brokers.values().cloned().collect()
@@ -96,14 +106,22 @@ impl MetadataRoute {
     /// No server responds. The error is the last server's.
     pub async fn any(&self) -> Result<Arc<Channel>, Error> {
         let Bootstrap { servers, timeout, user, .. } = &self.bootstrap;
-        if let Some(channel) = self.state.lock().server.clone().filter(|channel| channel.is_open()) {
-            return Ok(channel);
-        }
+        let passed = {
+            let mut state = self.state.lock();
+            if !std::mem::take(&mut state.is_passed)
+                && let Some(channel) = state.server.clone().filter(|channel| channel.is_open())
+            {
+                return Ok(channel);
+            }
+            state.passed
+        };
         let known = if self.bootstrap.uses_known_brokers { self.brokers() } else { Vec::new() };
         let known =
             known.into_iter().map(|broker| Address { host: broker.host.to_string(), port: broker.port });
-        let servers: Vec<_> =
+        let mut servers: Vec<_> =
             servers.iter().cloned().chain(known.filter(|one| !servers.contains(one))).collect();
+        let first = passed % servers.len().max(1);
+        servers.rotate_left(first);
         let mut last = Error::NoLeader;
         for (at, server) in servers.iter().enumerate() {
             // A server that hangs must not use up the time of the healthy ones.

@@ -64,8 +64,10 @@ impl Client {
     ) -> Result<Vec<FoundOffset>, Error> {
         let mut partitions = topic.refs(partitions.iter().copied())?;
         partitions.sort_unstable_by_key(|partition| partition.index);
-        let results =
-            self.block_on(self.topics.offsets(&partitions, at.lookup(isolation), self.at_leaders()));
+        let results = self.await_leaders(
+            &partitions,
+            self.topics.offsets(&partitions, at.lookup(isolation), self.at_leaders()),
+        );
         let found = partitions.iter().zip(results).map(|(partition, result)| {
             let offset = result.map_err(|error| self.at_leader("", partition, error))?.0;
             Ok(FoundOffset { partition: partition.index.0, offset: (offset >= 0).then_some(offset) })

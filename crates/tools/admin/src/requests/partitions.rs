@@ -139,7 +139,8 @@ impl Client {
             })
         };
         let purpose = Purpose::TopicRequests(self.topics.user);
-        let results = self.block_on(self.topics.scatter(&partitions, purpose, self.at_leaders(), &call));
+        let results = self
+            .await_leaders(&partitions, self.topics.scatter(&partitions, purpose, self.at_leaders(), &call));
         let mut results = partitions.iter().zip(results);
         results.try_for_each(|(partition, result)| {
             result.map_err(|error| self.at_leader("delete records of", partition, error))

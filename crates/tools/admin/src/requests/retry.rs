@@ -7,6 +7,7 @@ use chronik_client::route::{PartitionRef, TopicRef};
 use chronik_client::topic_client::Retry;
 use chronik_runtime::backoff::Backoff;
 use chronik_runtime::env::Stage;
+use chronik_runtime::wait::run_until;
 
 use super::{Client, Error};
 
@@ -14,6 +15,8 @@ const BACKOFF: Backoff = Backoff::from_millis(20, 500);
 
 /// How long a call to a leader may take before the leader is looked up again.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_secs(2);
+/// How long that lookup may take before another bootstrap server is asked.
+const METADATA_WAIT: Duration = Duration::from_secs(4);
 
 impl Client {
     /// Calls `attempt` until it succeeds, fails with a non-retriable error, or the client's timeout has passed since
@@ -58,18 +61,22 @@ impl Client {
         }
     }
 
-    /// Waits for calls to the leaders of `partitions`, which are of one topic. While that takes long, the leaders are
-    /// looked up again, so that a call to a broker that hangs is abandoned once the broker is replaced.
+    /// Waits for calls to the leaders of `partitions`. While that takes long, the leaders are looked up again, so that
+    /// a call to a broker that hangs is abandoned once the broker is replaced.
     pub(crate) fn await_leaders<T>(&self, partitions: &[PartitionRef], calls: impl Future<Output = T>) -> T {
         let watch = async {
             loop {
                 self.env().sleep(LOOK_AGAIN_AFTER).await;
-                let topics = partitions.iter().take(1).map(|one| one.topic.clone()).collect();
+                let mut topics: Vec<_> = partitions.iter().map(|one| one.topic.clone()).collect();
+                topics.dedup();
                 // A failure changes nothing: the calls have their own timeout.
-                let _ = self.topics.route.refresh(topics).await;
+                let refresh = self.topics.route.refresh(topics);
+                if run_until(refresh, self.env().sleep(METADATA_WAIT)).await.is_none() {
+                    self.route.pass_server();
+                }
             }
         };
-        self.block_on(chronik_runtime::wait::run_until(calls, watch)).expect("the watch never ends")
+        self.block_on(run_until(calls, watch)).expect("the watch never ends")
     }
 
     /// Whether a failed call to a leader is worth retrying. A refused login and a missing topic are not, so that the

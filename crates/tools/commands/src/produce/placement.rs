@@ -62,7 +62,7 @@ impl Placing {
                 "a tombstone deletes its key only in its own partition, and clients hash keys differently; give \
                  --partitioner murmur2 (Java), crc32 (librdkafka) or fnv1a (sarama), or the --partition that `chronik \
                  consume {topic} --key {} --print partition` shows",
-                text.map_or_else(|| "KEY".to_owned(), |text| quoted(text).to_string())
+                text.map_or_else(|| "KEY".to_owned(), quoted)
             );
         }
         Ok(Placement::ByKey(usual.unwrap_or_default()))
