@@ -18,8 +18,11 @@ pub(super) struct Batch {
 /// Returns the most that a record adds to a batch.
 pub(super) fn bytes_of(record: &NewRecord<'_>) -> usize {
     let length = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
-    let headers = record.headers.iter().map(|(key, value)| HEADER_OVERHEAD + key.len() + length(*value));
-    RECORD_OVERHEAD + length(record.key) + length(record.value) + headers.sum::<usize>()
+    let mut bytes = RECORD_OVERHEAD + length(record.key) + length(record.value);
+    for (key, value) in record.headers {
+        bytes += HEADER_OVERHEAD + key.len() + length(*value);
+    }
+    bytes
 }
 
 impl Batch {

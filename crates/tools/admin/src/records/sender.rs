@@ -148,15 +148,18 @@ impl Sender {
                 (Placement::ByKey(partitioner), Some(key)) => partition_of(partitioner, key, count as i32),
                 (Placement::ByKey(_), None) => self.keyless,
             };
-            if !(0..count as i32).contains(&partition) {
+            if partition < 0 || partition >= count as i32 {
                 return Err(Error::MissingPartition { topic: self.topic.name.clone(), partition, count });
             }
-            let bytes_max = self.options.batch_bytes_max;
-            let has_room = self.open.get(&partition).is_none_or(|batch| batch.has_room(bytes, bytes_max));
-            if has_room && self.pending_bytes < PENDING_BYTES_MAX {
-                self.last_number = number;
-                self.add(partition, record);
-                return Ok(());
+            if self.pending_bytes < PENDING_BYTES_MAX {
+                let SenderOptions { compression, batch_bytes_max, .. } = self.options;
+                let batch = self.open.entry(partition).or_insert_with(|| Batch::new(compression));
+                if batch.numbers.is_empty() || batch.has_room(bytes, batch_bytes_max) {
+                    batch.push(number, record);
+                    self.pending_bytes += bytes;
+                    self.last_number = number;
+                    return Ok(());
+                }
             }
             self.flush()?;
         }
