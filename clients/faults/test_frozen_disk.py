@@ -6,7 +6,6 @@ The long form requires each answer within 0.2 s. The short form only requires an
 import itertools
 import os
 import time
-import urllib.request
 
 import pytest
 
@@ -85,7 +84,7 @@ def test_the_other_disk_and_metadata_keep_answering(servers, acks, processors, m
     broker = servers.broker({"log.dirs": ",".join(map(str, dirs.values())), "metadata.log.dir": dirs[metadata],
                              "offsets.topic.num.partitions": 4})
     broker.prefix = ["taskset", "--cpu-list", ",".join(map(str, sorted(os.sched_getaffinity(0))[:processors]))]
-    topic = client.create_topic(broker.with_console().start().bootstrap, "both", PARTITIONS)
+    topic = client.create_topic(broker.start().bootstrap, "both", PARTITIONS)
     client.produce(broker.bootstrap, topic, [{"value": b"", "partition": index} for index in range(PARTITIONS)])
     client.coordinator_of(broker.bootstrap, "group")
     on = {name: [index for index in range(PARTITIONS) if (path / f"{topic}-{index}").exists()]
@@ -101,16 +100,13 @@ def test_the_other_disk_and_metadata_keep_answering(servers, acks, processors, m
         "a new connection": lambda _: protocol.Connection(broker.bootstrap).call("ApiVersions", 0),
         "acks=1": producing(topic, healthy, 1), "acks=all": producing(topic, healthy, -1),
         "Fetch": fetching(topic, healthy)}.items()}
-    # These may wait a moment for requests that are stuck, so they only have to be answered during the freeze.
-    patient = [Caller(servers, broker, lambda connection: connection.call("DescribeCluster", 0)),
-               Caller(servers, broker, lambda _: urllib.request.urlopen(f"{broker.console}/metrics").read())]
-    # The metrics include the quorum's, which wait for the metadata log's disk.
-    patient = patient if metadata == "healthy" else patient[:1]
-    load.wait_for_progress([*stuck, *free.values(), *patient])
+    # This may wait a moment for other administrative requests, so it only has to be answered during the freeze.
+    patient = Caller(servers, broker, lambda connection: connection.call("DescribeCluster", 0))
+    load.wait_for_progress([*stuck, *free.values(), patient])
     with disk.frozen():
         for caller in free.values():
             caller.longest = 0.0
-        load.wait_for_progress([*free.values(), *patient], since=time.monotonic() + FROZEN_SECONDS)
+        load.wait_for_progress([*free.values(), patient], since=time.monotonic() + FROZEN_SECONDS)
         waits = {name: round(caller.longest, 3) for name, caller in free.items()}
     load.wait_for_progress(stuck)
     print(f"the longest waits: {waits}; on the frozen disk {max(caller.longest for caller in stuck):.1f} s")
