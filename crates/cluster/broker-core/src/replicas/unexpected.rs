@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use chronik_log::KeptFolder;
+use chronik_log::{KeptFolder, LogError};
 use chronik_metadata::cluster::PartitionKey;
 use chronik_quorum::history::Position;
 use chronik_types::permit::Permit;
@@ -57,14 +57,24 @@ impl Reconcile {
     pub(super) fn discard_log(&mut self, name: &TopicPartition, id: TopicId, at: usize) {
         self.dirs[at].recovered();
         self.dirs[at].data.bounds.forget(id, name.partition);
-        let position = Position::of_directory(&self.dirs[at].data.bounds).zip(self.image.as_ref());
-        let has_passed = position.map(|(position, image)| self.history.has_passed(position, image.end));
-        let reason = self.verdict(id, LogFacts::Unclaimed { has_passed }).reason();
-        let permit = reason.and_then(|reason| self.permit(reason, &name.topic, id));
+        let permit = self.permit_for_unclaimed(name, id, at);
         if permit.is_some() {
             tracing::info!(partition = %name, topic_id = %id, "removing the log of a partition that is no longer on this broker");
         }
         self.delete_or_set_aside(name, id, at, permit.as_ref());
+    }
+
+    /// Asks for the permit to delete a log that no partition claims in the directory with index `at`.
+    pub(super) fn permit_for_unclaimed(
+        &self,
+        name: &TopicPartition,
+        id: TopicId,
+        at: usize,
+    ) -> Option<Permit> {
+        let position = Position::of_directory(&self.dirs[at].data.bounds).zip(self.image.as_ref());
+        let has_passed = position.map(|(position, image)| self.history.has_passed(position, image.end));
+        let reason = self.verdict(id, LogFacts::Unclaimed { has_passed }).reason()?;
+        self.permit(reason, &name.topic, id)
     }
 
     /// Deletes a closed log. Without a permit it is renamed, and stays until an operator deletes it.
@@ -80,7 +90,19 @@ impl Reconcile {
         }
         let dir = &self.dirs[at];
         dir.entries.lock().remove(name);
-        match dir.log_dir.set_stray(name, Uuid::from_u128(self.env.random())) {
+        self.report_stray(name, id, at, dir.log_dir.set_stray(name, Uuid::from_u128(self.env.random())));
+    }
+
+    /// Reports the outcome of renaming a log to a stray log. `Ok(None)` means that the log had no folder.
+    pub(super) fn report_stray(
+        &self,
+        name: &TopicPartition,
+        id: TopicId,
+        at: usize,
+        renamed: Result<Option<PathBuf>, LogError>,
+    ) {
+        let dir = &self.dirs[at];
+        match renamed {
             Ok(None) => {}
             Ok(Some(path)) => tracing::warn!(
                 partition = %name, topic_id = %id, path = %path.display(),

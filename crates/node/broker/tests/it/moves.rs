@@ -354,6 +354,37 @@ fn a_future_log_replaces_an_original_that_is_gone_if_the_controller_has_its_dire
 }
 
 #[test]
+fn a_future_log_without_an_original_is_set_aside_if_the_metadata_may_be_older() {
+    for has_original in [false, true] {
+        let rig = Rig::new(1);
+        rig.pass(1);
+        rig.env.finish(rig.node.stop());
+        let (disk, _) = rig.end(MemoryDisk::kill);
+        // The directories of a new cluster record no position in the metadata log, like those that Kafka has used.
+        let new = MemoryDisk::new(2);
+        node_and_tasks(&new, &SETTINGS).1.end_spawned();
+        new.kill();
+        for (dir, folder) in [("/b", KAFKAS), ("/a", "t-0")].into_iter().take(1 + usize::from(has_original)) {
+            new.remove_file(&Path::new(dir).join("log-bounds")).ok();
+            new.create_dir_all(&Path::new(dir).join(folder)).unwrap();
+            for file in disk.list(Path::new("/a/t-0")).unwrap() {
+                let content = disk.content(&Path::new("/a/t-0").join(&file.name)).unwrap();
+                let copy = new.open(&Path::new(dir).join(folder).join(&file.name), Mode::Create).unwrap();
+                copy.write_all_at(&mut [IoSlice::new(&content)], 0).unwrap();
+            }
+        }
+        let rig = Rig::on(new, (0, Vec::new()));
+        rig.pass(2);
+        let [stray] = &folders(&rig.disk)[..] else { panic!("{:?}", folders(&rig.disk)) };
+        assert!(
+            stray.starts_with(if has_original { "/a" } else { "/b" }) && stray.ends_with("-stray"),
+            "{stray}"
+        );
+        assert_eq!(segments(&rig.disk, stray).len(), 2);
+    }
+}
+
+#[test]
 fn a_log_stays_offline_if_its_new_directory_is_missing_before_the_controller_knows_of_the_move() {
     let mut rig = Rig::new(1);
     rig.pass(2);

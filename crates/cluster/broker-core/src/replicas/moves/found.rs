@@ -1,10 +1,11 @@
 //! Handles the future logs that are found at startup, whether Chronik or Kafka created them.
 //!
-//! A move continues when its partition has been opened in another directory. Any other future log is deleted, with one
-//! exception: if the metadata assigns the replica to the future log's directory and the original is gone, the future
-//! log becomes the replica. Kafka leaves this state, because it reports the new directory shortly before it switches
-//! (`LogManager.recoverAbandonedFutureLogs`). A Chronik follower that replaces its log with a second copy relies on the
-//! same rule. The future log of an unfinished move by Chronik never becomes the replica.
+//! A move continues when its partition has been opened in another directory. Any other future log is deleted, unless its
+//! original is gone. Kafka leaves this state, because it reports the new directory shortly before it switches
+//! (`LogManager.recoverAbandonedFutureLogs`), and so does a Chronik follower that replaces its log with a second copy.
+//! Such a future log becomes the replica if the metadata assigns the replica to its directory. If the metadata has no
+//! replica on this broker, the future log gets the verdict of any unclaimed log. The future log of an unfinished move by
+//! Chronik is always a spare copy.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -39,8 +40,8 @@ impl FoundFutures {
 }
 
 impl Reconcile {
-    /// Deletes the future logs of replicas that this broker does not have, and promotes those that have replaced their
-    /// original. Called before the partitions are opened.
+    /// Deletes or sets aside the future logs of replicas that this broker does not have, and promotes those that have
+    /// replaced their original. Called before the partitions are opened.
     pub(crate) fn sort_out_futures(&mut self, image: &MetadataImage) {
         for ((id, index), futures) in std::mem::take(&mut self.futures.0) {
             let topic = image.state.topic(id);
@@ -49,11 +50,13 @@ impl Reconcile {
             for mut found in futures {
                 // The folder's name has only the beginning of a long topic name.
                 let named = topic.filter(|topic| topic.name.starts_with(&*found.name.topic));
-                let Some((registered, topic)) = registered.zip(named) else {
-                    self.discard_future(found);
+                if let Some(topic) = named {
+                    found.name.topic = topic.name.clone();
+                }
+                let Some(registered) = named.and(registered) else {
+                    self.dismiss_unclaimed_future(found);
                     continue;
                 };
-                found.name.topic = topic.name.clone();
                 let is_assigned = if image.state.metadata_version().has_directories() {
                     registered.directory(self.node) == Some(self.dirs[found.log.dir].data.id)
                 } else {
@@ -63,6 +66,23 @@ impl Reconcile {
                     self.futures.push(found);
                 }
             }
+        }
+    }
+
+    /// Deletes a future log that no partition claims. One that may be the only copy of its records needs a permit, and is
+    /// otherwise set aside.
+    fn dismiss_unclaimed_future(&self, found: FoundFuture) {
+        let at = found.log.dir;
+        let dir = &self.dirs[at];
+        let future = FutureLog::found(&dir.log_dir, found.name.clone(), found.path.clone());
+        let is_spare = self.unclaimed.contains_key(&found.name) || future.is_kafkas().is_ok_and(|is| !is);
+        match found.log.topic_id {
+            Some(id) if !is_spare && self.permit_for_unclaimed(&found.name, id, at).is_none() => {
+                dir.recovered();
+                let renamed = future.set_stray(&dir.log_dir, Uuid::from_u128(self.env.random()));
+                self.report_stray(&found.name, id, at, renamed.map(Some));
+            }
+            _ => self.discard_future(found),
         }
     }
 

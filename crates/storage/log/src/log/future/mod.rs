@@ -146,6 +146,18 @@ impl FutureLog {
         Ok(deleted)
     }
 
+    /// Durably renames the folder to that of a stray log in `dir`, and returns its path. `unique` is any fresh id.
+    ///
+    /// # Errors
+    /// The rename or the sync fails.
+    pub fn set_stray(self, dir: &LogDir, unique: Uuid) -> Result<PathBuf, LogError> {
+        let stray = dir.path().join(DirName::with_suffix(&self.name, DirKind::Stray, unique));
+        self.disk.rename(&self.folder, &stray).context("rename", &self.folder)?;
+        dir.files().set_aside.note(&stray);
+        self.sync_parent()?;
+        Ok(stray)
+    }
+
     /// Prepares the folder for a clean shutdown by renaming the segments to `.deleted`. Kafka would delete them and
     /// copy the log from the start. Chronik renames them back and resumes the copy.
     ///
