@@ -21,6 +21,7 @@ use chronik_log::Files;
 use chronik_log::disk::real::RealDisk;
 use chronik_net::signals::stop_signal;
 use chronik_runtime::env::Env;
+use chronik_runtime::tasks::Tasks;
 use chronik_types::SortedMap;
 use chronik_wire::Listener;
 use tokio::net::TcpListener;
@@ -76,9 +77,7 @@ impl Launch {
 pub fn run(launch: Launch, supervisor: &Supervisor) -> anyhow::Result<()> {
     process::panics::install_hook();
     let descriptors = Descriptors::claim(1);
-    // A start that fails or is interrupted leaves tasks running until the process ends. Dropping the runtime would stop
-    // its timers under them, which panics.
-    let runtime = ManuallyDrop::new(runtime()?);
+    let runtime = runtime()?;
     let in_force = in_force(&launch.file);
     let audit = launch.config.audit_log.as_deref().map(AuditLog::open).transpose()?;
     let env =
@@ -140,7 +139,9 @@ async fn on_worker<T: Send + 'static>(
 /// The most threads besides the workers. Each connection that waits for a disk that hangs takes one.
 const WAITING_THREADS_MAX: usize = 10_000;
 
-fn runtime() -> anyhow::Result<Runtime> {
+/// Builds the runtime. An early return must not drop it: a task may still be running, and would panic once the timers
+/// have stopped.
+fn runtime() -> anyhow::Result<ManuallyDrop<Runtime>> {
     memory::configure();
     let workers = std::thread::available_parallelism().map_or(2, usize::from).max(2);
     let mut builder = tokio::runtime::Builder::new_multi_thread();
@@ -158,7 +159,7 @@ fn runtime() -> anyhow::Result<Runtime> {
             memory::give_back_if_due();
         })
         .enable_all();
-    builder.build().context("start the runtime")
+    builder.build().map(ManuallyDrop::new).context("start the runtime")
 }
 
 async fn start(
@@ -210,8 +211,8 @@ async fn start(
     let network = Arc::clone(&env.network);
     let (hold, dial) = env.hold_connections().await;
     let node = Node::boot(env, options)?;
+    let mut unfinished = UnfinishedStart(Some(Arc::clone(node.tasks())));
     if may_be_copy && let Err(reason) = node.check_original(dial).await {
-        node.tasks().cancel();
         anyhow::bail!(reason);
     }
     listen(Listener::Controller)?;
@@ -266,7 +267,19 @@ async fn start(
         node.tasks().spawn(acceptor.serve(bound, true, Arc::clone(node.tasks())));
     }
     tracing::info!(node = %id, cluster = %node.cluster_id(), log_dirs = ?dirs, millis = began.elapsed().as_millis() as u64, "ready");
+    unfinished.0 = None;
     Ok(node)
+}
+
+/// Cancels the tasks of a node whose start fails or is interrupted.
+struct UnfinishedStart(Option<Arc<Tasks>>);
+
+impl Drop for UnfinishedStart {
+    fn drop(&mut self) {
+        if let Some(tasks) = &self.0 {
+            tasks.cancel();
+        }
+    }
 }
 
 /// Periodically logs what the node is waiting for, until it first serves.

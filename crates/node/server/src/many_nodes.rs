@@ -6,6 +6,7 @@
 //! but their logs are closed cleanly.
 
 use std::io;
+use std::mem::ManuallyDrop;
 use std::net::Ipv4Addr;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -58,8 +59,11 @@ pub struct Nodes {
 
 struct Running {
     node: Arc<Node>,
-    lanes: [WeakLane; 5],
+    lanes: Lanes,
 }
+
+/// The thread pools that may touch a node's files.
+type Lanes = [WeakLane; 5];
 
 /// Starts the nodes, runs `meanwhile` once all of them serve clients, and then stops them. Returns the result of
 /// `meanwhile`, or `None` if a stop signal arrived during startup.
@@ -86,21 +90,25 @@ pub fn run<T>(
         running: Mutex::default(),
         reserved: Mutex::default(),
     });
+    let mut starting = JoinSet::new();
+    let mut lanes = SortedMap::new();
     let result = runtime.block_on(async {
         let stop = stop_signal()?;
         tokio::pin!(stop);
-        let mut starting = JoinSet::new();
         for (id, held) in listeners {
-            starting.spawn(nodes.launch(id, held)?);
+            let (start, of_node) = nodes.launch(id, held)?;
+            starting.spawn(start);
+            lanes.insert(id, of_node);
         }
-        let running = tokio::select! {
+        tokio::select! {
             biased;
             stopped = &mut stop => return stopped.map(|()| None),
-            running = all(&mut starting) => running?,
+            started = all(&mut starting) => started?,
         };
-        *nodes.running.lock() = running;
+        lanes.clear();
         meanwhile(&nodes, stop.as_mut()).await.map(Some)
-    })?;
+    });
+    runtime.block_on(starting.shutdown());
     let running = nodes.running();
     // Cancel all nodes at once. Otherwise a node that still runs would take over from one whose listeners have closed.
     for node in &running {
@@ -109,7 +117,12 @@ pub fn run<T>(
     for node in &running {
         runtime.block_on(node.stop().instrument(nodes.launches[&node.id()].span.clone()));
     }
-    runtime.shutdown_background();
+    // The caller may remove the directories, so wait for the threads of the nodes that did not finish their start.
+    lanes.retain(|id, _| running.iter().all(|node| node.id() != *id));
+    let ended = lanes.iter().try_for_each(|(id, lanes)| await_end(*id, lanes));
+    ManuallyDrop::into_inner(runtime).shutdown_background();
+    let result = result?;
+    ended?;
     tracing::info!(nodes = running.len(), "stopped cleanly");
     Ok(result)
 }
@@ -147,19 +160,14 @@ impl Nodes {
         };
         let sockets: io::Result<_> = kafka_ports(launch).into_iter().map(reserve).collect();
         self.reserved.lock().insert(id, sockets.with_context(|| format!("keep the ports of node {id}"))?);
-        let deadline = Instant::now() + END_MAX;
-        while !lanes.iter().all(WeakLane::has_ended) {
-            ensure!(Instant::now() < deadline, "node {id} has not ended within {END_MAX:?}");
-            std::thread::sleep(END_POLL_INTERVAL);
-        }
-        Ok(())
+        await_end(id, &lanes)
     }
 
     /// Starts a node that was stopped. Blocks until it serves clients.
     ///
     /// # Errors
     /// The node is not stopped, or cannot be started.
-    pub fn start(&self, id: NodeId) -> Result<()> {
+    pub fn start(self: &Arc<Self>, id: NodeId) -> Result<()> {
         let sockets =
             self.reserved.lock().remove(&id).with_context(|| format!("node {id} is not stopped"))?;
         let config = in_force(&self.launches[&id].file).load_full();
@@ -168,18 +176,17 @@ impl Nodes {
             socket.set_reuse_address(true)?;
             held.insert(port, listen_on(socket, &config.network)?);
         }
-        let started = self.runtime.block_on(on_worker(self.launch(id, held)?));
-        let running = started.context("the node panicked at start")??;
-        self.running.lock().insert(id, running);
-        Ok(())
+        let (start, _) = self.launch(id, held)?;
+        self.runtime.block_on(on_worker(start)).context("the node panicked at start")?
     }
 
-    /// Creates a node's environment, and returns the future that starts the node on the listeners in `held`.
+    /// Creates a node's environment. Returns the future that starts the node on the listeners in `held` and adds it to
+    /// the running nodes, and the node's thread pools.
     fn launch(
-        &self,
+        self: &Arc<Self>,
         id: NodeId,
         mut held: Held,
-    ) -> Result<impl Future<Output = Result<Running>> + Send + use<>> {
+    ) -> Result<(impl Future<Output = Result<()>> + Send + use<>, Lanes)> {
         let Launch { config, file, held: http, span } = &self.launches[&id];
         for (port, listener) in http {
             held.insert(*port, listener.try_clone()?);
@@ -187,10 +194,16 @@ impl Nodes {
         let in_force = in_force(file);
         let audit = config.audit_log.as_deref().map(AuditLog::open).transpose()?;
         let env = TokioEnv::new(self.runtime.clone(), config, Arc::clone(&in_force), audit, span.clone())?;
-        let lanes = env.lanes();
+        let (lanes, watched) = (env.lanes(), env.lanes());
         let launch = Launch { config: config.clone(), file: file.clone(), held, span: span.clone() };
         let started = start(env, launch, in_force, self.descriptors, Some(Arc::clone(&self.interceptor)));
-        Ok(async move { Ok(Running { node: started.await?, lanes }) }.instrument(span.clone()))
+        let nodes = Arc::clone(self);
+        let start = async move {
+            let node = started.await?;
+            nodes.running.lock().insert(id, Running { node, lanes });
+            Ok(())
+        };
+        Ok((start.instrument(span.clone()), watched))
     }
 }
 
@@ -202,11 +215,19 @@ fn kafka_ports(launch: &Launch) -> SortedMap<u16, Ipv4Addr> {
 }
 
 /// Waits for all nodes to start. Fails as soon as one of them fails.
-async fn all(starting: &mut JoinSet<Result<Running>>) -> Result<SortedMap<NodeId, Running>> {
-    let mut nodes = SortedMap::new();
+async fn all(starting: &mut JoinSet<Result<()>>) -> Result<()> {
     while let Some(joined) = starting.join_next().await {
-        let running = joined.context("a node panicked at start")??;
-        nodes.insert(running.node.id(), running);
+        joined.context("a node panicked at start")??;
     }
-    Ok(nodes)
+    Ok(())
+}
+
+/// Blocks until a node has been dropped and its threads have ended.
+fn await_end(id: NodeId, lanes: &Lanes) -> Result<()> {
+    let deadline = Instant::now() + END_MAX;
+    while !lanes.iter().all(WeakLane::has_ended) {
+        ensure!(Instant::now() < deadline, "node {id} has not ended within {END_MAX:?}");
+        std::thread::sleep(END_POLL_INTERVAL);
+    }
+    Ok(())
 }

@@ -99,6 +99,27 @@ fn signals_are_passed_on_to_the_command() {
 }
 
 #[test]
+fn a_cluster_that_is_stopped_while_it_starts_leaves_nothing_behind() {
+    // Each count of log lines sends the signal at another point of the start.
+    for count in (1..60).step_by(4) {
+        let temporary = tempfile::tempdir().unwrap();
+        let mut command = Command::new(env!("CARGO_BIN_EXE_chronik"));
+        command.args(["dev", "--port", "0", "--log", "info"]).env("TMPDIR", temporary.path());
+        let mut child = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+        let mut lines = BufReader::new(child.stderr.take().unwrap()).lines().map(Result::unwrap);
+        lines
+            .by_ref()
+            .filter(|line| line.contains("node{id="))
+            .take(count)
+            .find(|line| line.contains(": ready"));
+        kill_process(Pid::from_child(&child), Signal::TERM).unwrap();
+        let rest: Vec<String> = lines.collect();
+        assert_eq!(child.wait().unwrap().code(), Some(0), "after {count} lines: {rest:#?}");
+        assert_eq!(temporary.path().read_dir().unwrap().count(), 0, "after {count} lines: {rest:#?}");
+    }
+}
+
+#[test]
 fn a_cluster_on_another_port_says_so_and_logs_nothing_else() {
     // Ignore an error: the port is then taken by another program, which serves the test just as well.
     let _taken = std::net::TcpListener::bind("127.0.0.1:9092");
