@@ -27,7 +27,7 @@ PROGRAMS = ROOT / "clients/programs"
 CACHE = pathlib.Path(os.environ.get("CHRONIK_CLIENTS_CACHE", pathlib.Path.home() / ".cache/chronik-clients"))
 KAFKA_VERSION = "4.4.0"
 # The commit of the last release before this tree's version.
-PREVIOUS_RELEASE = "8886ddf57fba671c14d9b6d40a7d21a37fd59ec9"
+PREVIOUS_RELEASE = "1578c43a04060bde173995d18f06c3e177827f7e"
 PLAYWRIGHT = "playwright==1.66.1"
 SEAWEEDFS, AZURITE = "seaweedfs=4.18", "azurite@3.38.0"
 SERIALIZER_PACKAGES = ["attrs==26.2.0", "authlib==1.10.0", "cachetools==8.0.5", "certifi", "fastavro==1.16.0",

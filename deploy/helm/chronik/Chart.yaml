@@ -2,6 +2,6 @@ apiVersion: v2
 name: chronik
 description: A broker that is compatible with Apache Kafka, in one small binary
 type: application
-version: 1.1.0
-appVersion: 1.1.0
+version: 1.2.0
+appVersion: 1.2.0
 kubeVersion: ">=1.31.0-0"
