@@ -22,9 +22,7 @@ TESTS = {
         Client_Produce Client_ProduceLargeMessages PollWaitStateNoUnderflow ConsumeMaxDecompressBatchBytes""",
 }
 PROPERTIES = {"group.min.session.timeout.ms": 6000, "group.consumer.heartbeat.interval.ms": 1000,
-              "group.consumer.min.heartbeat.interval.ms": 1000, **shares.PROPERTIES,
-              # Consumers that release everything, or close with unread records, can use up five deliveries of a record.
-              "group.share.delivery.count.limit": 10}
+              "group.consumer.min.heartbeat.interval.ms": 1000, **shares.PROPERTIES}
 
 
 @pytest.mark.parametrize("area", TESTS)
