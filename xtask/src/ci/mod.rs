@@ -52,9 +52,6 @@ fn ci_steps() -> Vec<Step> {
         Step::new("elections", "cargo elections"),
         Step::new("elections", "cargo elections --replicas 2 --faults 4 --kinds kills,losses,copies,pauses"),
         Step::new("seeds", "cargo sim --quick"),
-        Step::new("scenarios", "cargo sim --seeds 1 --from 500"),
-        Step::new("planted", "cargo sim --find-planted --skip-slow"),
-        Step::new("macos", "cargo xtask check-macos"),
     ]
 }
 

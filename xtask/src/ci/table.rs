@@ -15,7 +15,7 @@ use crate::step::Cost;
 
 /// Each step's budget in CPU seconds, for a run after a change in the lowest-level crate. The reference machine is
 /// described in docs/design/build.md.
-const BUDGETS: [(&str, u64); 16] = [
+const BUDGETS: [(&str, u64); 13] = [
     ("test", 550),
     ("tidy", 30),
     ("format", 10),
@@ -28,9 +28,6 @@ const BUDGETS: [(&str, u64); 16] = [
     ("optimized-tests", 470),
     ("elections", 40),
     ("seeds", 330),
-    ("scenarios", 70),
-    ("planted", 120),
-    ("macos", 80),
     ("build", 10),
 ];
 /// The budget for the size of the development binary, in MB. The size is the same on all machines of one platform.

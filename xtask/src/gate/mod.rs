@@ -55,6 +55,9 @@ fn units(root: &Path, folder: &Path) -> Result<Vec<Step>> {
         Step::new("scale", &format!("{OPTIMIZED_TESTS} work_follows")).env("SCALE_PARTITIONS", "50000"),
         Step::new("site", "cargo xtask site"),
         Step::new("deny", "cargo xtask deny"),
+        Step::new("macos", "cargo xtask check-macos"),
+        Step::new("scenarios", "cargo sim --seeds 1 --from 500"),
+        Step::new("planted", "cargo sim --find-planted --skip-slow"),
     ];
     units.extend(
         SEEDS.map(|(name, seeds, _)| {

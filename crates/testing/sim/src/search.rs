@@ -151,7 +151,7 @@ pub const SEARCHES: &[(PlantedFault, Scenario, &str)] = &[
     (PlantedFault::UnderstateLag, scenarios::mirror::run, "lag is honest"),
 ];
 
-/// The faults that CI leaves to the full search, because finding them takes many seeds or long runs.
+/// The faults that the gate leaves to the full search, because finding them takes many seeds or long runs.
 pub const SLOW: &[PlantedFault] = &[
     PlantedFault::IgnoreDivergence,
     PlantedFault::TakeFencedCommits,
