@@ -10,6 +10,7 @@ from harness.proc import eventually, wait_until
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.long]
 PARTITIONS = range(6)
+FENCED_STATE_EPOCH = 124
 
 
 def ask(bootstrap, group, api, version, **values):
@@ -104,3 +105,21 @@ def test_each_kind_continues_from_the_others_group_records(servers):
         expect_offsets(bootstrap, idle, start=0, lag=1)
         reset(bootstrap, idle, topic)
         assert (delete(bootstrap, idle), delete(bootstrap, gone)) == (0, 69)
+
+
+@pytest.mark.parametrize("kind", ["kafka", "chronik"])
+def test_the_first_result_of_a_partition_shows_that_a_later_write_has_failed(servers, kind):
+    """A Kafka leader puts several writes of a partition into one request, and takes one result for all of them."""
+    bootstrap = servers.broker(shares.PROPERTIES, kind=kind).start().bootstrap
+    topic = client.create_topic(bootstrap, "jobs", partitions=len(PARTITIONS))
+    join(bootstrap, "workers", topic)
+    [described] = client.ask_any(bootstrap, "Metadata", 12, topics=[{"name": topic}])["topics"]
+
+    def first_result(*state_epochs):
+        writes = [{"partition": 0, "state_epoch": epoch} for epoch in state_epochs]
+        response = client.ask_any(bootstrap, "WriteShareGroupState", 1, group_id="workers",
+                                  topics=[{"topic_id": described["topic_id"], "partitions": writes}])
+        return response["results"][0]["partitions"][0]["error_code"]
+
+    wait_until("the share coordinator stores both writes", lambda: first_result(100, 100) == 0)
+    assert first_result(100, 0) == FENCED_STATE_EPOCH

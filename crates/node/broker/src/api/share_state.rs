@@ -2,11 +2,14 @@
 //!
 //! Each needs `ClusterAction` on the cluster, and reports errors per partition. A request without a group id gets an
 //! empty response. The partitions of a request may belong to different shards; all are submitted before any is awaited.
+//!
+//! A Kafka leader may put several writes of a partition into one request, and takes the partition's first result for all
+//! of them. So if one call of a partition fails, all of its calls report that error.
 
 use chronik_coordinator::share_state::{StateCall, StateRequest};
 use chronik_types::acl::Operation;
 use chronik_types::share::SharePartitionKey;
-use chronik_types::{ErrorCode, Name, PartitionIndex, TopicId};
+use chronik_types::{ErrorCode, Name, PartitionIndex, SortedMap, TopicId};
 
 use crate::context::RequestContext;
 
@@ -40,12 +43,24 @@ pub(super) async fn ask<C: StateCall>(
         .map(|(topic, calls)| (topic, calls.into_iter().map(|call| submit(topic, call)).collect()))
         .collect();
     let mut topics = Vec::with_capacity(asked.len());
+    let mut errors = SortedMap::new();
     for (topic, asked) in asked {
         let mut replies = Vec::with_capacity(asked.len());
         for (partition, asked) in asked {
-            replies.push((partition, async { asked?.await }.await.map(C::reply)));
+            let reply = async { asked?.await }.await.map(C::reply);
+            if let Err(code) = reply {
+                errors.insert((topic, partition), code);
+            }
+            replies.push((partition, reply));
         }
         topics.push((topic, replies));
+    }
+    for (topic, replies) in &mut topics {
+        for (partition, reply) in replies {
+            if let Some(&code) = errors.get(&(*topic, *partition)) {
+                *reply = Err(code);
+            }
+        }
     }
     topics
 }
