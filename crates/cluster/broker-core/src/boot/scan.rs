@@ -106,7 +106,12 @@ pub(super) fn scan(storage: Storage, broker_dirs: usize, reserve_bytes: u64) -> 
                     entries.push((log.topic_partition.clone(), found.checkpoint()));
                     unclaimed.insert(&log.topic_partition, Box::new(found));
                 } else {
-                    futures.push(FoundFuture { name: log.topic_partition, path: log.path, log: found });
+                    futures.push(FoundFuture {
+                        name: log.topic_partition,
+                        path: log.path,
+                        log: found,
+                        is_orphan: false,
+                    });
                 }
             }
         }

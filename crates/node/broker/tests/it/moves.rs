@@ -385,6 +385,25 @@ fn a_future_log_without_an_original_is_set_aside_if_the_metadata_may_be_older() 
 }
 
 #[test]
+fn a_future_log_without_an_original_is_not_overwritten_if_the_metadata_names_another_directory() {
+    let rig = Rig::new(1);
+    rig.pass(1);
+    rig.env.finish(rig.node.stop());
+    let (disk, records) = rig.end(MemoryDisk::kill);
+    let future = Path::new("/b").join(KAFKAS);
+    disk.rename(Path::new("/a/t-0"), &future).unwrap();
+    // Kafka keeps no such file, by which the start would know that a log is missing.
+    disk.remove_file(Path::new("/a/log-bounds")).unwrap();
+    let content = |folder: &str| {
+        segments(&disk, folder).iter().map(|path| disk.content(Path::new(path)).unwrap()).collect()
+    };
+    let before: Vec<_> = content(future.to_str().unwrap());
+    Rig::on(disk.clone(), records).pass(2);
+    let stray = folders(&disk).into_iter().find(|folder| folder.ends_with("-stray")).unwrap();
+    assert_eq!((before.len(), content(&stray)), (2, before.clone()));
+}
+
+#[test]
 fn a_log_stays_offline_if_its_new_directory_is_missing_before_the_controller_knows_of_the_move() {
     let mut rig = Rig::new(1);
     rig.pass(2);

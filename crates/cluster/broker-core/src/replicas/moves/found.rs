@@ -1,11 +1,12 @@
 //! Handles the future logs that are found at startup, whether Chronik or Kafka created them.
 //!
-//! A move continues when its partition has been opened in another directory. Any other future log is deleted, unless its
-//! original is gone. Kafka leaves this state, because it reports the new directory shortly before it switches
-//! (`LogManager.recoverAbandonedFutureLogs`), and so does a Chronik follower that replaces its log with a second copy.
-//! Such a future log becomes the replica if the metadata assigns the replica to its directory. If the metadata has no
-//! replica on this broker, the future log gets the verdict of any unclaimed log. The future log of an unfinished move by
-//! Chronik is always a spare copy.
+//! A move continues when its partition has been opened in another directory. Any other future log is deleted, unless it
+//! is an *orphan*: its original is gone, and it may be the only copy of its records. Kafka leaves this state, because it
+//! reports the new directory shortly before it switches (`LogManager.recoverAbandonedFutureLogs`), and so does a Chronik
+//! follower that replaces its log with a second copy. The future log of an unfinished move by Chronik is never an orphan.
+//!
+//! An orphan becomes the replica if the metadata assigns the replica to its directory. Otherwise it is deleted only with
+//! the permit that any unclaimed log needs, and is set aside without one.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -20,12 +21,15 @@ use uuid::Uuid;
 use crate::replicas::found::FoundLog;
 use crate::replicas::reconcile::Reconcile;
 use crate::replicas::replication::Key;
+use crate::replicas::verdict::{LogFacts, Verdict};
 
 /// A future log that no partition has claimed yet.
 pub(crate) struct FoundFuture {
     pub(crate) name: TopicPartition,
     pub(crate) path: PathBuf,
     pub(crate) log: FoundLog,
+    /// Set by [`Reconcile::sort_out_futures`].
+    pub(crate) is_orphan: bool,
 }
 
 /// Future logs by partition. Those without a topic id are under [`TopicId::ZERO`].
@@ -53,8 +57,17 @@ impl Reconcile {
                 if let Some(topic) = named {
                     found.name.topic = topic.name.clone();
                 }
+                let original =
+                    self.unclaimed.get(&found.name).filter(|log| log.topic_id.is_none_or(|own| own == id));
+                let future = FutureLog::found(
+                    &self.dirs[found.log.dir].log_dir,
+                    found.name.clone(),
+                    found.path.clone(),
+                );
+                // A folder that cannot be read may hold records.
+                found.is_orphan = original.is_none() && future.may_be_whole().unwrap_or(true);
                 let Some(registered) = named.and(registered) else {
-                    self.dismiss_unclaimed_future(found);
+                    self.dismiss_future(found);
                     continue;
                 };
                 let is_assigned = if image.state.metadata_version().has_directories() {
@@ -69,21 +82,24 @@ impl Reconcile {
         }
     }
 
-    /// Deletes a future log that no partition claims. One that may be the only copy of its records needs a permit, and is
-    /// otherwise set aside.
-    fn dismiss_unclaimed_future(&self, found: FoundFuture) {
-        let at = found.log.dir;
-        let dir = &self.dirs[at];
-        let future = FutureLog::found(&dir.log_dir, found.name.clone(), found.path.clone());
-        let is_spare = self.unclaimed.contains_key(&found.name) || future.is_kafkas().is_ok_and(|is| !is);
+    /// Deletes a future log that no partition claims, or sets it aside if it is an orphan that may still be needed.
+    fn dismiss_future(&self, found: FoundFuture) {
+        let is_needed = |id| {
+            self.verdict(id, LogFacts::Found) == Verdict::Keep
+                || self.permit_for_unclaimed(&found.name, id, found.log.dir).is_none()
+        };
         match found.log.topic_id {
-            Some(id) if !is_spare && self.permit_for_unclaimed(&found.name, id, at).is_none() => {
-                dir.recovered();
-                let renamed = future.set_stray(&dir.log_dir, Uuid::from_u128(self.env.random()));
-                self.report_stray(&found.name, id, at, renamed.map(Some));
-            }
+            Some(id) if found.is_orphan && is_needed(id) => self.set_future_aside(found, id),
             _ => self.discard_future(found),
         }
+    }
+
+    fn set_future_aside(&self, FoundFuture { name, path, log, .. }: FoundFuture, id: TopicId) {
+        let dir = &self.dirs[log.dir];
+        dir.recovered();
+        let future = FutureLog::found(&dir.log_dir, name.clone(), path);
+        let renamed = future.set_stray(&dir.log_dir, Uuid::from_u128(self.env.random()));
+        self.report_stray(&name, id, log.dir, renamed.map(Some));
     }
 
     /// Makes a future log the current one, unless it belongs to an unfinished move by Chronik. Returns whether it did.
@@ -114,6 +130,11 @@ impl Reconcile {
     pub(crate) fn resume_move(&mut self, partition: &Arc<Partition>) {
         let key = (partition.topic_id, partition.name.partition);
         for found in self.futures.0.remove(&key).unwrap_or_default() {
+            if found.is_orphan {
+                // The partition has begun with an empty log, and a move would overwrite the orphan with that.
+                self.set_future_aside(found, partition.topic_id);
+                continue;
+            }
             let to = found.log.dir;
             let dirs = Arc::clone(&self.dirs);
             if to >= self.load.len() || partition.is_in(&dirs[to].data) || self.moves.get(key).is_some() {
@@ -126,12 +147,12 @@ impl Reconcile {
         }
     }
 
-    /// Deletes the future logs of a replica that has left this broker before it could be opened.
+    /// Dismisses the future logs of a replica that has left this broker before it could be opened.
     pub(crate) fn discard_futures(&mut self, key: Key) {
-        self.futures.0.remove(&key).into_iter().flatten().for_each(|found| self.discard_future(found));
+        self.futures.0.remove(&key).into_iter().flatten().for_each(|found| self.dismiss_future(found));
     }
 
-    fn discard_future(&self, FoundFuture { name, path, log }: FoundFuture) {
+    fn discard_future(&self, FoundFuture { name, path, log, .. }: FoundFuture) {
         tracing::info!(path = %path.display(), "removing a future log that no replica needs");
         let dir = &self.dirs[log.dir];
         dir.recovered();

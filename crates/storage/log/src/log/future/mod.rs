@@ -118,6 +118,17 @@ impl FutureLog {
         Ok(!self.disk.exists(&marker).context("stat", &marker)?)
     }
 
+    /// Whether the folder has records, and is no unfinished copy by Chronik.
+    ///
+    /// # Errors
+    /// The folder cannot be read.
+    pub fn may_be_whole(&self) -> Result<bool, LogError> {
+        let files = self.disk.list(&self.folder).context("list", &self.folder)?;
+        let has_records =
+            files.iter().any(|file| file.len > 0 && matches!(Kind::parse(&file.name), Some((Kind::Log, _))));
+        Ok(has_records && self.is_kafkas()?)
+    }
+
     /// Durably gives the folder the name of a current log.
     ///
     /// # Errors
