@@ -50,6 +50,11 @@ pub fn is_key(scope: Scope, key: &str) -> bool {
     }
 }
 
+/// Returns the present name of a group's setting.
+pub fn group_key(key: &str) -> &str {
+    if key == DEFERRED { LOOKAHEAD } else { key }
+}
+
 /// Returns the keys to set, and then with `None` those to remove, for a resource with the overrides `own`. Returns
 /// nothing if it has no former key. `cluster` holds the cluster-wide settings, which must be migrated after all topics.
 pub fn migrate(

@@ -9,6 +9,7 @@ use std::fmt::Display;
 use std::io::{Read, Write};
 
 use bytes::Bytes;
+use chronik_config::StateKind;
 use chronik_types::{Offset, PartitionIndex, SortedMap, SortedSet, TopicId, uuid_from_text};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -83,12 +84,44 @@ pub struct Topics {
 /// A summary of the metadata that is not saved, so that a restore can say what it does not bring back. Credentials and
 /// ACLs are not saved, because access to the bucket must not grant access to the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(from = "StoredUnsaved")]
 pub struct Unsaved {
-    /// The number of items of each [`chronik_config::StateKind`], keyed by the kind's name.
+    /// The number of items of each [`StateKind`], keyed by the kind's name.
     pub counts: SortedMap<String, usize>,
     /// The keys that are set dynamically, for the cluster or for a broker.
     pub broker_settings: SortedSet<String>,
+}
+
+/// [`Unsaved`] as it is found in buckets. Builds before 1.0.0-rc.1 wrote a member for each kind instead of `counts`.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct StoredUnsaved {
+    counts: SortedMap<String, usize>,
+    broker_settings: SortedSet<String>,
+    acls: usize,
+    scram_credentials: usize,
+    delegation_tokens: usize,
+    quotas: usize,
+    client_metrics_subscriptions: usize,
+    has_transactional_ids: bool,
+}
+
+impl From<StoredUnsaved> for Unsaved {
+    fn from(stored: StoredUnsaved) -> Unsaved {
+        let former = [
+            (StateKind::Acl, stored.acls),
+            (StateKind::User, stored.scram_credentials),
+            (StateKind::Token, stored.delegation_tokens),
+            (StateKind::Quota, stored.quotas),
+            (StateKind::ClientMetrics, stored.client_metrics_subscriptions),
+            (StateKind::TransactionalId, stored.has_transactional_ids.into()),
+        ];
+        let mut counts = stored.counts;
+        counts.extend(
+            former.into_iter().filter(|(_, count)| *count > 0).map(|(kind, count)| (kind.to_string(), count)),
+        );
+        Unsaved { counts, broker_settings: stored.broker_settings }
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,6 +6,7 @@ use chronik_admin::group::{self, Committed, Offsets, share};
 use chronik_admin::text::{counted, format_error, named};
 use chronik_admin::tier::READ_ONLY_KEY;
 use chronik_admin::{Client, Owner, Topic};
+use chronik_config::former_keys;
 use chronik_records::batch::EndTxnMarker;
 use chronik_tier::bucket::Bucket;
 use chronik_tier::restore::{Saved, SavedOffset, SavedOffsets, aborted_later};
@@ -165,8 +166,10 @@ pub(super) fn configure(
 ) {
     let mut add_missing = || {
         let own = group::own_settings(client, group)?.unwrap_or_default();
-        let missing = saved.iter().filter(|(key, _)| !own.contains_key(*key));
-        let changes: Vec<_> = missing.map(|(key, value)| (key.clone(), Some(value.clone()))).collect();
+        let renamed: SortedMap<_, _> =
+            saved.iter().map(|(key, value)| (former_keys::group_key(key), value)).collect();
+        let missing = renamed.into_iter().filter(|(key, _)| !own.contains_key(*key));
+        let changes: Vec<_> = missing.map(|(key, value)| (key.to_owned(), Some(value.clone()))).collect();
         if changes.is_empty() {
             Ok(())
         } else {
