@@ -43,6 +43,9 @@ class Era(enum.IntEnum):
 
 # The era of each commit, and the number of its nodes.
 COMMITS = {
+    "fd987dbe": (Era.LOGS, 1),
+    "f986df8e": (Era.JOURNAL, 1),
+    "17beabf3": (Era.TIER, 1),
     "f142b7ee": (Era.TABLES, 1),
     "1578c43a": (Era.RELEASE, 3),
 }
@@ -203,7 +206,8 @@ def fill(site):
             site.write(topic, f'tea={{"count":{turn}}} new-{turn}={{"count":1}}')
         if era >= Era.TIER:
             tiering.wait_offloaded(site.bootstrap, "archived-table")
-    run("consume archive --group billing -n 5")
+    # The earliest builds cannot consume in a group.
+    tools.chronik("consume", "archive", "--group=billing", "-n5", "-b", site.bootstrap)
     site.write("journaled", "a=synced")
     if era >= Era.TIER:
         site.order("tea", "jam", "bun")
@@ -436,10 +440,12 @@ def test_a_cluster_is_restored_from_the_bucket(servers, name, recorded):
     site = Site(servers, name)
     for node in site.nodes:
         shutil.rmtree(node.data)
-    tiering.tier(site.start().node, "restore")
+    report = tiering.tier(site.start().node, "restore")
     tiered = {name: recorded["topics"][name] for name, config in TOPICS.items() if "remote.storage.enable" in config}
     assert contents.records(site.node, tiered) == {name: recorded["records"][name] for name in tiered}
-    assert site.schemas() == recorded["schemas"]
     assert site.run("consume archive --group billing --print key").split() == ["new-2"]
+    # Earlier builds saved only topics and offsets in the bucket.
     if site.era >= Era.TABLES:
+        assert site.schemas() == recorded["schemas"]
+        assert_contains(report, "not restored: 1 delegation token;", "not restored: 1 client metrics subscription;")
         site.shows("table verify orders", f"read {2 if site.era >= Era.RELEASE else 3} rows")
