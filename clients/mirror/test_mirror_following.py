@@ -18,7 +18,7 @@ from mirror.switch import Switch
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.long]
 
-LOADING, UNKNOWN_MEMBER_ID, OUT_OF_ORDER_SEQUENCE_NUMBER = 14, 25, 45
+LOADING, UNKNOWN_MEMBER_ID = 14, 25
 
 
 def write(cluster, topic, count):
@@ -323,7 +323,10 @@ def test_producers_of_two_clusters_with_one_id_stay_apart(servers):
     mirror.start("orders")
     mirror.wait_copied(source, ["orders"])
     mirror("cutover", "--yes", "--force")
-    assert [send_idempotently(target, at) for at in [now, now + 1]] == [0, OUT_OF_ORDER_SEQUENCE_NUMBER]
+    # The first is a retry of the copied batch. The second is another producer's, which takes the id over.
+    for timestamp, records in [(now, 1), (now + 1, 2)]:
+        assert send_idempotently(target, timestamp) == 0
+        assert len(list(client.read_messages(target.bootstrap, "orders"))) == records
 
     def send_offset(producer, partition):
         producer.begin_transaction()
