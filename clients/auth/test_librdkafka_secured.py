@@ -9,6 +9,7 @@ from harness.options import sized
 
 PROPERTIES = {
     **AUTHORIZER, "allow.everyone.if.no.acl.found": "true", "num.partitions": 4,
+    **rdkafka.KEEPS_OLD_RECORDS,
     # The tests create ACLs for the cluster, which must not lock the nodes out.
     "super.users": "User:ANONYMOUS",
     "ssl.keystore.location": STORES / "openssl.p12", "ssl.keystore.password": "secret",

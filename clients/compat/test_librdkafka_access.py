@@ -15,6 +15,7 @@ def test_transactions(servers, name):
 
 @pytest.mark.parametrize("name", rdkafka.listed("acls"))
 def test_acls(servers, name):
-    broker = servers.broker({"num.partitions": 4, "allow.everyone.if.no.acl.found": "true", **AUTHORIZER}).start()
+    broker = servers.broker({"num.partitions": 4, "allow.everyone.if.no.acl.found": "true", **AUTHORIZER,
+                             **rdkafka.KEEPS_OLD_RECORDS}).start()
     # Some tests allow only five seconds for several of Kafka's Java tools.
     rdkafka.run_test(name, broker.bootstrap, config={"test.timeout.multiplier": 3})

@@ -452,11 +452,12 @@ def librdkafka():
         source = shutil.copytree(_librdkafka_source(folder), folder / "librdkafka")
         for script in [source / "configure", *source.rglob("*.sh")]:
             script.chmod(0o755)
-        _run(["./configure", "--disable-gssapi", "--disable-curl"], cwd=source)
+        # Debian's RapidJSON has an error in a template that nothing uses. Without RapidJSON, some tests skip themselves.
+        _run(["./configure", "--disable-gssapi", "--disable-curl", "--CXXFLAGS=-Wno-template-body"], cwd=source)
         _run(["make", f"-j{os.cpu_count()}", "libs"], cwd=source)
         _run(["make", "-C", "examples", "rdkafka_performance"], cwd=source)
 
-    return once("librdkafka", [RDKAFKA_SYS_VERSION], build) / "librdkafka"
+    return once("librdkafka", [RDKAFKA_SYS_VERSION, "rapidjson"], build) / "librdkafka"
 
 
 def _librdkafka_source(folder):

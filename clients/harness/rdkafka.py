@@ -7,10 +7,15 @@ import tempfile
 from . import install, proc
 from .brokers import write_properties
 
+# 0081 reads records with timestamps of 1970, which the next check of retention would delete.
+KEEPS_OLD_RECORDS = {"log.retention.ms": -1}
 # The output of tests that have lost a race within librdkafka, although the broker has answered correctly.
 LOST_RACES = {
     # The second half expects `produce` to return before the Metadata request that it causes has been refused.
     "0115_producer_auth": r"(?s)with topic known: PASS.*produce\(\) failed: Broker: Topic authorization failed",
+    # In the last subtest, one failed login makes the client drop its coordinator's connection during another login.
+    # That fails the subtest on Kafka 4.4 too.
+    "0142_reauthentication": r"do_test_share_reauth_failure.*auth_error_cb.*\n.*GroupCoordinator: .*in state DOWN",
 }
 
 
@@ -49,5 +54,5 @@ def run_test(name, bootstrap, protocol="classic", config=None, subtests=""):
     if name in LOST_RACES and re.search(LOST_RACES[name], out):
         print(f"{name} has lost a known race, and the rest of it did not run")
         return
-    fatal = [line for line in out.splitlines() if "fatal" in line.lower()][:5]
+    fatal = re.findall(r"(?im)^.*fatal.*|^.*### Test .* failed at .*\n.*", out)[:5]
     assert re.search(rf"{name} .*PASSED", out) and "FAILED" not in out, "\n".join([*fatal, out[-1500:]])
