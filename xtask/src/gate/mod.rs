@@ -42,14 +42,16 @@ pub struct Options {
 
 /// The environment variable with the path of the binary under test. If the user sets it, the suites need no release.
 const BINARY: &str = "CHRONIK_BIN";
+/// The model checker, whose traces a suite replays.
+const ELECTIONS: &str = "chronik-elections";
 const PACKAGE: &str = "package";
 const SHARED: &str = "shared";
 const TIMED: &str = "timed";
 
 /// Returns all units. The units of one step are adjacent, and have the step's name.
 fn units(root: &Path, folder: &Path) -> Result<Vec<Step>> {
-    let [release, binary, xtask] =
-        ["release", "chronik", "xtask"].map(|name| folder.join(name).to_string_lossy().into_owned());
+    let [release, binary, xtask, elections] = ["release", "chronik", "xtask", ELECTIONS]
+        .map(|name| folder.join(name).to_string_lossy().into_owned());
     let mut units = vec![
         Step::new(PACKAGE, "cargo xtask release --out").argument(&release),
         Step::new("scale", &format!("{OPTIMIZED_TESTS} work_follows")).env("SCALE_PARTITIONS", "50000"),
@@ -73,6 +75,7 @@ fn units(root: &Path, folder: &Path) -> Result<Vec<Step>> {
             unit = unit.env("CHRONIK_XTASK", &xtask);
             if std::env::var_os(BINARY).is_none() {
                 unit = unit.env(BINARY, &binary).env("CHRONIK_RELEASE", &release);
+                unit = unit.env("CHRONIK_ELECTIONS_BIN", &elections);
             }
             units.push(unit);
         }
@@ -169,6 +172,9 @@ impl Run<'_> {
         let mut commit = self.tested(unit);
         if unit.name == PACKAGE {
             Step::new("tools", "clients/run --prepare packaging").run(self.repo.root())?;
+            // Build this now: later, the simulator's build holds cargo's lock, and at the lowest priority.
+            Step::new("tools", "cargo build --quiet --package").argument(ELECTIONS).run(self.repo.root())?;
+            fs::copy(self.repo.target_dir()?.join("debug").join(ELECTIONS), self.folder.join(ELECTIONS))?;
             // The fixtures expect one file of each kind.
             let _ = fs::remove_dir_all(self.folder.join("release"));
         }
