@@ -452,7 +452,7 @@ def librdkafka():
         source = shutil.copytree(_librdkafka_source(folder), folder / "librdkafka")
         for script in [source / "configure", *source.rglob("*.sh")]:
             script.chmod(0o755)
-        # Debian's RapidJSON has an error in a template that nothing uses. Without RapidJSON, some tests skip themselves.
+        # Debian's RapidJSON has an error in an unused template. Without RapidJSON, some tests skip themselves.
         _run(["./configure", "--disable-gssapi", "--disable-curl", "--CXXFLAGS=-Wno-template-body"], cwd=source)
         _run(["make", f"-j{os.cpu_count()}", "libs"], cwd=source)
         _run(["make", "-C", "examples", "rdkafka_performance"], cwd=source)

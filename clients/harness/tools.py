@@ -117,3 +117,8 @@ def dump_log(files, *args, allowed="^$"):
 
 def chronik(*args, **process):
     return proc.run([install.chronik_binary(), *args], **process)
+
+
+def json_in(out):
+    """Returns the JSON in a command's output, without the notes that the command prints to stderr."""
+    return json.JSONDecoder().raw_decode(out, re.search(r"^[\[{]", out, re.MULTILINE).start())[0]

@@ -17,7 +17,7 @@ from confluent_kafka import Producer
 from harness import client, install, proc, shares
 from harness.asserts import assert_contains
 from harness.brokers import AUTHORIZER, REPLICATED
-from harness.tools import chronik
+from harness.tools import chronik, json_in
 
 pytestmark = pytest.mark.chronik_only
 PAGES = [install.ROOT / "docs/use" / name for name in ("first-queue.md", "queues.md")]
@@ -174,7 +174,7 @@ def test_redrive_needs_the_rights_that_the_page_names(servers):
     assert_contains(as_alice("group redrive workers", expect="failure"), "TOPIC_AUTHORIZATION_FAILED")
     command("acl add alice read,write topic:jobs")
     command("acl delete alice read group:workers.redrive")
-    [row] = json.loads(as_alice("group lag workers -o json"))
+    [row] = json_in(as_alice("group lag workers -o json"))
     assert (row["waiting"], row["dead"]) == (1, None)
     command("acl add alice describe group:workers.redrive")
     # Nothing is written unless the progress can be stored.

@@ -1,6 +1,5 @@
 """`client list`, `client why`, `quota list` and `group lag` tell what real clients have done on three secured nodes."""
 
-import json
 import re
 import signal
 import time
@@ -13,7 +12,7 @@ from kafka import KafkaConsumer, KafkaProducer, TopicPartition
 from harness import client, install, proc, protocol
 from harness.asserts import assert_contains
 from harness.brokers import AUTHORIZER, REPLICATED, SLOW_FAILURE_DETECTION, STORES, write_properties
-from harness.tools import Tools, chronik
+from harness.tools import Tools, chronik, json_in
 
 pytestmark = [pytest.mark.long, pytest.mark.chronik_only]
 PLAIN = "org.apache.kafka.common.security.plain.PlainLoginModule required"
@@ -81,9 +80,7 @@ def run(cluster, *arguments, user=None, **process):
 
 
 def ask(cluster, *arguments, user=None):
-    """Returns a command's JSON, without the notes that it prints to stderr."""
-    out = run(cluster, *arguments, "-o", "json", user=user)
-    return json.JSONDecoder().raw_decode(out, re.search(r"^[\[{]", out, re.MULTILINE).start())[0]
+    return json_in(run(cluster, *arguments, "-o", "json", user=user))
 
 
 def gaps(answer):
