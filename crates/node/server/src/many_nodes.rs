@@ -194,7 +194,8 @@ impl Nodes {
         let in_force = in_force(file);
         let audit = config.audit_log.as_deref().map(AuditLog::open).transpose()?;
         let env = TokioEnv::new(self.runtime.clone(), config, Arc::clone(&in_force), audit, span.clone())?;
-        let (lanes, watched) = (env.lanes(), env.lanes());
+        let lanes = env.lanes();
+        let watched = env.lanes();
         let launch = Launch { config: config.clone(), file: file.clone(), held, span: span.clone() };
         let started = start(env, launch, in_force, self.descriptors, Some(Arc::clone(&self.interceptor)));
         let nodes = Arc::clone(self);
