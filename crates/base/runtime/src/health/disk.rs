@@ -118,6 +118,11 @@ impl DiskMonitor {
         self.is_degraded.then_some(if hangs { DiskFault::Hanging } else { DiskFault::Slow })
     }
 
+    /// Whether the latest measurement was slow. The directory is degraded if that lasts for the failure timeout.
+    pub fn is_slow(&self) -> bool {
+        self.slow_since.is_some()
+    }
+
     /// Returns the highest latency observed within the last failure timeout.
     pub fn peak_latency(&self) -> Duration {
         self.recent.iter().map(|(_, latency)| *latency).max().unwrap_or_default()

@@ -40,7 +40,7 @@ impl Disks {
         Disks((0..count).map(disk).collect())
     }
 
-    /// Probes the directories that are in use or degraded, and updates the health of all. Returns whether one has
+    /// Probes the directories that are in use, slow or degraded, and updates the health of all. Returns whether one has
     /// become degraded or has recovered.
     pub(super) fn tick(
         &mut self,
@@ -89,8 +89,9 @@ impl Disk {
         step: Duration,
         is_in_use: bool,
     ) -> Duration {
-        self.ticks_left =
-            if is_in_use || dir.is_degraded() { TICKS_AFTER_USE } else { self.ticks_left.saturating_sub(1) };
+        // On a slow disk, seconds can pass before the next sync begins. That must not count as being idle and quick.
+        let is_watched = is_in_use || dir.is_degraded() || self.monitor.is_slow();
+        self.ticks_left = if is_watched { TICKS_AFTER_USE } else { self.ticks_left.saturating_sub(1) };
         if let Some(probe) = &mut self.running {
             probe.age += step;
             let Some(&latency) = probe.latency.get() else { return self.last_latency.max(probe.age) };
