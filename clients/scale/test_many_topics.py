@@ -1,11 +1,10 @@
 """Thousands of topics are created, and then deleted in one request, while a producer writes to another topic.
 
 The long form compares with Apache Kafka, and requires that Chronik keeps its controller and pauses the producer for
-less than half a second beyond the disk's own longest stall. The nodes share one disk, which still has up to a gigabyte
-of the new logs to write when the deletion begins. The short form has a looser limit for the pause.
+less than half a second. The pause comes from a `syncfs`: a log is synced when it leaves the journal, and the nodes
+share one disk with up to a gigabyte of new logs. The short form has a looser limit for the pause.
 """
 
-import os
 import time
 
 import pytest
@@ -18,21 +17,6 @@ from harness.proc import wait_until
 pytestmark = pytest.mark.timed
 BATCH, SECONDS_MAX = 500, 600
 TIMEOUTS = {"operation_timeout": SECONDS_MAX, "request_timeout": SECONDS_MAX}
-
-
-class DiskProbe(load.Background):
-    """Overwrites and syncs one block again and again, which is the least that a durable acknowledgement costs."""
-
-    def __init__(self, servers):
-        self.file = (servers.directory / "disk-probe").open("wb")
-        servers.defer(self.file.close)
-        super().__init__(servers)
-
-    def step(self):
-        os.pwrite(self.file.fileno(), bytes(4096), 0)
-        os.fdatasync(self.file.fileno())
-        self.progressed()
-        self.stopping.wait(0.01)
 
 
 # Kafka keeps a file open for each log, so 10,000 topics exceed a common limit.
@@ -57,7 +41,7 @@ def test_create_and_delete(servers, kind, count):
             client.produce(cluster.bootstrap, None, records, timeout=SECONDS_MAX, **{"enable.idempotence": False})
         print(f"one record in each partition after {time.monotonic() - began:.1f} s")
 
-    controller, began, disk = cluster.leader(), time.monotonic(), DiskProbe(servers)
+    controller, began = cluster.leader(), time.monotonic()
     writer.take_longest_gap()
     client.results(admin.delete_topics(names, **TIMEOUTS), SECONDS_MAX)
     seconds = time.monotonic() - began
@@ -65,13 +49,12 @@ def test_create_and_delete(servers, kind, count):
     wait_until("no broker has the logs any more", timeout=SECONDS_MAX, every=0.5, condition=lambda: not any(
         any(node.data.glob("topic-*-[0-2]")) for node in cluster.nodes.values()))
     load.wait_for_progress([writer], since=time.monotonic() + min(seconds, 15) + 1)
-    disk.stop()
-    gap, stall = writer.take_longest_gap(), disk.take_longest_gap()
-    print(f"deleted in {seconds:.1f} s; the producer paused for {gap:.3f} s, and the disk for {stall:.3f} s")
+    gap = writer.take_longest_gap()
+    print(f"deleted in {seconds:.1f} s; the producer paused for {gap:.3f} s")
     writer.stop()
     load.verify(cluster.bootstrap, other, [writer])
     assert not admin.list_topics(timeout=60).topics.keys() & set(names)
     if kind == "chronik":
-        assert gap < stall + sized(30, 0.5)
+        assert gap < sized(30, 0.5)
     if kind == "chronik" and options.long:
         assert cluster.leader() == controller
