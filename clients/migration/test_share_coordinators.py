@@ -109,7 +109,7 @@ def test_each_kind_continues_from_the_others_group_records(servers):
 
 @pytest.mark.parametrize("kind", ["kafka", "chronik"])
 def test_the_first_result_of_a_partition_shows_that_a_later_write_has_failed(servers, kind):
-    """A Kafka leader puts several writes of a partition into one request, and takes one result for all of them."""
+    """A Kafka leader puts several writes of a partition into one request, and Kafka gives one result for them all."""
     bootstrap = servers.broker(shares.PROPERTIES, kind=kind).start().bootstrap
     topic = client.create_topic(bootstrap, "jobs", partitions=len(PARTITIONS))
     join(bootstrap, "workers", topic)

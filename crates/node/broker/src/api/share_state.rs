@@ -3,8 +3,8 @@
 //! Each needs `ClusterAction` on the cluster, and reports errors per partition. A request without a group id gets an
 //! empty response. The partitions of a request may belong to different shards; all are submitted before any is awaited.
 //!
-//! A Kafka leader may put several writes of a partition into one request, and takes the partition's first result for all
-//! of them. So if one call of a partition fails, all of its calls report that error.
+//! A Kafka leader may put several writes of a partition into one request, and Kafka's coordinator gives one result for
+//! them all. So if one call of a partition fails, all of its calls report that error.
 
 use chronik_coordinator::share_state::{StateCall, StateRequest};
 use chronik_types::acl::Operation;
