@@ -14,7 +14,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        step: [fresh, fuzz, seeds, planted, properties, portable, threads, faults, clients]
+        step: [fresh, fuzz, seeds, planted, elections, properties, portable, threads, faults, clients]
     runs-on: ubuntu-24.04
     # The suites install Debian's packages, and make network namespaces and loop devices. Their overlay mounts need
     # a /tmp that is no overlay itself.
