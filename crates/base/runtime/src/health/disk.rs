@@ -46,6 +46,8 @@ pub struct DiskMonitor {
     now: Duration,
     /// The samples within the last failure timeout, as time and latency.
     recent: VecDeque<(Duration, Duration)>,
+    /// The other brokers' latency, when they last reported one.
+    last_peers: Option<Duration>,
     slow_since: Option<Duration>,
     last_hang: Option<Duration>,
     last_bad: Duration,
@@ -61,6 +63,7 @@ impl DiskMonitor {
             thresholds,
             now: Duration::ZERO,
             recent: VecDeque::new(),
+            last_peers: None,
             slow_since: None,
             last_hang: None,
             last_bad: Duration::ZERO,
@@ -86,7 +89,10 @@ impl DiskMonitor {
         self.recent.push_back((self.now, latency));
         while self.recent.pop_front_if(|(at, _)| *at + timeout < self.now).is_some() {}
         let latency = latency.saturating_sub(own_delay);
-        let peers = assessment.and_then(|assessment| assessment.peer_sync_latency);
+        let reported = assessment.and_then(|assessment| assessment.peer_sync_latency);
+        self.last_peers = reported.or(self.last_peers);
+        // Idle brokers report no latency. A slow directory must not recover just because they have become idle.
+        let peers = if self.is_degraded { self.last_peers } else { reported };
         let is_outlier = latency > peers.unwrap_or_default() * PEER_FACTOR;
         let is_slow = peers.is_some() && is_outlier && slow.is_some_and(|slow| latency > slow);
         let hangs = assessment.is_some() && is_outlier && latency >= timeout
@@ -164,6 +170,15 @@ mod tests {
         assert_eq!(observe(&mut disk, 40, 500, Some(400)), None, "all are slow");
         assert_eq!(observe(&mut disk, 40, 500, None), None, "there is no other broker");
         assert_eq!(observe(&mut disk, 7, 500, Some(2)), Some(DiskFault::Slow));
+    }
+
+    #[test]
+    fn a_slow_disk_does_not_recover_because_the_others_are_idle() {
+        let mut disk = monitor();
+        assert_eq!(observe(&mut disk, 7, 500, Some(2)), Some(DiskFault::Slow));
+        assert_eq!(observe(&mut disk, 1000, 500, None), Some(DiskFault::Slow));
+        assert_eq!(observe(&mut disk, 12, 2, None), None);
+        assert_eq!(observe(&mut disk, 40, 500, None), None, "an old comparison degrades nothing");
     }
 
     #[test]
