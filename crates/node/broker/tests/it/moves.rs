@@ -386,12 +386,23 @@ fn a_future_log_without_an_original_is_set_aside_if_the_metadata_may_be_older() 
 
 #[test]
 fn a_future_log_without_an_original_is_not_overwritten_if_the_metadata_names_another_directory() {
+    assert_orphan_is_set_aside(&[]);
+}
+
+#[test]
+fn a_future_log_without_an_original_and_without_a_topic_id_is_not_deleted() {
+    assert_orphan_is_set_aside(&["partition.metadata"]);
+}
+
+/// Turns the log in `/a` into a future log in `/b` that lacks the files `missing`, and starts the node.
+fn assert_orphan_is_set_aside(missing: &[&str]) {
     let rig = Rig::new(1);
     rig.pass(1);
     rig.env.finish(rig.node.stop());
     let (disk, records) = rig.end(MemoryDisk::kill);
     let future = Path::new("/b").join(KAFKAS);
     disk.rename(Path::new("/a/t-0"), &future).unwrap();
+    missing.iter().for_each(|file| disk.remove_file(&future.join(file)).unwrap());
     // Kafka keeps no such file, by which the start would know that a log is missing.
     disk.remove_file(Path::new("/a/log-bounds")).unwrap();
     let content = |folder: &str| {

@@ -57,8 +57,10 @@ impl Reconcile {
                 if let Some(topic) = named {
                     found.name.topic = topic.name.clone();
                 }
-                let original =
-                    self.unclaimed.get(&found.name).filter(|log| log.topic_id.is_none_or(|own| own == id));
+                let original = self
+                    .unclaimed
+                    .get(&found.name)
+                    .filter(|log| log.topic_id.zip(found.log.topic_id).is_none_or(|(own, id)| own == id));
                 let future = FutureLog::found(
                     &self.dirs[found.log.dir].log_dir,
                     found.name.clone(),
@@ -88,9 +90,12 @@ impl Reconcile {
             self.verdict(id, LogFacts::Found) == Verdict::Keep
                 || self.permit_for_unclaimed(&found.name, id, found.log.dir).is_none()
         };
-        match found.log.topic_id {
-            Some(id) if found.is_orphan && is_needed(id) => self.set_future_aside(found, id),
-            _ => self.discard_future(found),
+        // Without a topic id there is no permit.
+        let id = found.log.topic_id;
+        if found.is_orphan && id.is_none_or(is_needed) {
+            self.set_future_aside(found, id.unwrap_or(TopicId::ZERO));
+        } else {
+            self.discard_future(found);
         }
     }
 
