@@ -22,8 +22,11 @@ def lines_connector(servers):
     return f"{install.java_classes('Lines')}:{servers.directory}/plugin"
 
 
-def start_worker(servers, cluster, classes=None, settings=None, more_listeners=()):
-    """`classes` is a folder with connectors. The returned program has the URL of its REST API as `url`."""
+def start_worker(servers, cluster, classes=None, settings=None, more_listeners=(), libs=None):
+    """Starts a worker. The returned program has the URL of its REST API as `url`.
+
+    `classes` is a folder with connectors, and `libs` one with the jars of another release of Connect.
+    """
     [port], converter = proc.free_ports(1), "org.apache.kafka.connect.storage.StringConverter"
     listeners = ",".join([f"http://127.0.0.1:{port}", *more_listeners])
     config = write_properties(servers.directory / f"worker-{port}.properties", {
@@ -34,8 +37,10 @@ def start_worker(servers, cluster, classes=None, settings=None, more_listeners=(
         "scheduled.rebalance.max.delay.ms": 0, "session.timeout.ms": 6000, "heartbeat.interval.ms": 1500,
         "consumer.session.timeout.ms": 6000, "consumer.heartbeat.interval.ms": 1500,
         **{f"{name}.storage.topic": f"connect-{name}" for name in ("config", "offset", "status")}, **(settings or {})})
-    worker = servers.program(f"worker-{port}", install.java("org.apache.kafka.connect.cli.ConnectDistributed", config,
-                                                            classes=classes, level="WARN"))
+    main = "org.apache.kafka.connect.cli.ConnectDistributed"
+    command = (install.java_with(libs, main, config) if libs
+               else install.java(main, config, classes=classes, level="WARN"))
+    worker = servers.program(f"worker-{port}", command)
     worker.url = f"http://127.0.0.1:{port}"
     return worker
 

@@ -28,10 +28,10 @@ def rows(table):
 
 
 def test_each_record_becomes_one_row(servers, rng):
-    libs, table, total = install.jars("iceberg"), servers.directory / "db/numbers", ROUNDS * RECORDS_PER_ROUND
+    libs, table, total = install.jars("iceberg-sink"), servers.directory / "db/numbers", ROUNDS * RECORDS_PER_ROUND
     cluster = servers.cluster(BROKER_PROPERTIES).start()
     topic = client.create_topic(cluster.bootstrap, "numbers", 4, 3)
-    worker = start_worker(servers, cluster, settings={"plugin.path": libs.parent})
+    worker = start_worker(servers, cluster, libs=libs)
     config = {
         "connector.class": "org.apache.iceberg.connect.IcebergSinkConnector", "tasks.max": "2", "topics": topic,
         "iceberg.tables": "db.numbers", "iceberg.tables.auto-create-enabled": "true", "iceberg.catalog.type": "hadoop",

@@ -296,10 +296,11 @@ def jars(name):
 
 
 def java_with(libs, main, *args):
-    """Returns the command for a program that uses the jars in `libs` instead of Kafka's, and Kafka's log4j."""
+    """Returns the command for a class or program that uses the jars in `libs` instead of Kafka's, and its log4j."""
     log4j = sorted((kafka_home() / "libs").glob("log4j-*.jar"))
     opens = [f"--add-opens=java.base/java.{package}=ALL-UNNAMED" for package in ("lang", "util", "time")]
-    path = ":".join(map(str, [java_classes(main, libs), f"{libs}/*", *log4j]))
+    classes = [] if "." in main else [java_classes(main, libs)]
+    path = ":".join(map(str, [*classes, f"{libs}/*", *log4j]))
     return ["java", "-Xmx512m", *LIGHT_JVM, *opens, "-cp", path, main, *args]
 
 
