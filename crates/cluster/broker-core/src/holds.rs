@@ -25,7 +25,6 @@ const DRAIN_RECHECK: Backoff = Backoff::from_millis(1, 8);
 pub(crate) const DRAIN_MAX: Duration = Duration::from_secs(1);
 /// The broker's doubt ends once no response has been in doubt for this long. It may then hold responses again.
 const DOUBT_ENDS_AFTER: Duration = Duration::from_secs(1);
-const NEVER: u64 = u64::MAX;
 
 /// A batch that was appended with acks=1.
 pub struct Unacknowledged {
@@ -35,23 +34,27 @@ pub struct Unacknowledged {
     pub end: Offset,
 }
 
-/// The broker's state for holding responses. `first` and `last` are the first and the latest time at which a response
-/// was in doubt. All times are in ms of `Env::elapsed`.
+/// The broker's state for holding responses. All times are in ms of `Env::elapsed`.
+#[derive(Default)]
 pub(crate) struct Holds {
-    first: AtomicU64,
+    /// For how long responses have been in doubt, since the doubt began.
+    held_ms: AtomicU64,
+    /// The latest time at which a response was in doubt.
     last: AtomicU64,
     /// The time after which no partition is paused.
     paused_until: AtomicU64,
     is_stopping: AtomicBool,
 }
 
-impl Default for Holds {
-    fn default() -> Holds {
-        Holds {
-            first: AtomicU64::new(NEVER),
-            last: AtomicU64::new(0),
-            paused_until: AtomicU64::new(0),
-            is_stopping: AtomicBool::new(false),
+impl Holds {
+    /// Notes that a response is in doubt at `now`.
+    fn note_doubt(&self, now: Duration) {
+        let now_ms = now.as_millis() as u64;
+        let gap_ms = now_ms.saturating_sub(self.last.fetch_max(now_ms, Ordering::AcqRel));
+        // A held response is checked again and again. So in a long gap none was held, or the process was frozen. A
+        // freeze must not use up the time for holding, because the leader may have been replaced meanwhile.
+        if Duration::from_millis(gap_ms) < DOUBT_ENDS_AFTER {
+            self.held_ms.fetch_add(gap_ms, Ordering::AcqRel);
         }
     }
 }
@@ -89,16 +92,14 @@ impl Cluster {
     fn check_acknowledgement(&self, batch: &Unacknowledged) -> Result<bool, ErrorCode> {
         let acknowledgement = batch.partition.acknowledgement(batch.epoch, batch.end, || self.standing())?;
         if matches!(acknowledgement, Acknowledgement::AfterDoubt | Acknowledgement::InDoubt) {
-            let now_ms = self.env.elapsed().as_millis() as u64;
-            self.holds.last.store(now_ms, Ordering::Release);
-            self.holds.first.fetch_min(now_ms, Ordering::AcqRel);
+            self.holds.note_doubt(self.env.elapsed());
         }
         Ok(matches!(acknowledgement, Acknowledgement::Now | Acknowledgement::InDoubt))
     }
 
     fn standing(&self) -> BrokerHealth {
         let now = self.env.elapsed();
-        let held_ms = (now.as_millis() as u64).saturating_sub(self.holds.first.load(Ordering::Acquire));
+        let held_ms = self.holds.held_ms.load(Ordering::Acquire);
         let is_stopping = self.holds.is_stopping.load(Ordering::Acquire);
         // Without the failure detector, a leader is replaced no sooner than in Kafka, so hold only during shutdown.
         let may_hold =
@@ -118,7 +119,7 @@ impl Cluster {
     pub(crate) fn end_doubt(&self, was_overdue: bool) {
         let last = Duration::from_millis(self.holds.last.load(Ordering::Acquire));
         if (was_overdue && !self.is_heartbeat_overdue()) || self.env.elapsed() >= last + DOUBT_ENDS_AFTER {
-            self.holds.first.store(NEVER, Ordering::Release);
+            self.holds.held_ms.store(0, Ordering::Release);
         }
     }
 
@@ -172,5 +173,19 @@ impl Cluster {
             partitions = &partitions[first..];
             recheck.sleep(&*self.env).await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_freeze_does_not_count_as_holding() {
+        let holds = Holds::default();
+        for ms in [15_000, 15_050, 15_100, 25_000, 24_990, 25_020] {
+            holds.note_doubt(Duration::from_millis(ms));
+        }
+        assert_eq!(holds.held_ms.into_inner(), 120);
     }
 }
