@@ -22,6 +22,8 @@ const HICCUP_MAX: Duration = Duration::from_secs(6);
 /// The deadline for every partition to accept records again. Clients time out after 4 s, and may retry the failed node
 /// once.
 const RECORDS_MAX: Duration = Duration::from_secs(20);
+/// How long the brokers that follow none of a suspect's partitions try to reach it: half of the default timeout.
+const SECOND_OPINION: Duration = Duration::from_secs(5);
 const SLOW_BY: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -108,7 +110,10 @@ fn fail_one(cluster: &mut Cluster, records: &Oracle, fault: Fault) -> Result<()>
     };
     let Some(victim) = victim else { return Ok(()) };
     let began = cluster.world.now();
-    let handover_max = handover_max(cluster);
+    let mut handover_max = handover_max(cluster);
+    if fault == Fault::Firewall && !has_quick_failover(&cluster.world) {
+        handover_max += SECOND_OPINION;
+    }
     match fault {
         Fault::Hang => cluster.hang_disk(victim, handover_max + RECORDS_MAX),
         Fault::Slow => cluster.delay_disk(victim, SLOW_BY),
