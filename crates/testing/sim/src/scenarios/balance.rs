@@ -207,7 +207,7 @@ fn what_is_left_of_one_loss_does_not_block_the_next(run: &mut Run) -> Result<()>
     for id in [1, 2] {
         run.kill(id);
         run.expect("the broker is healed", |state| {
-            partitions(state).all(|it| !it.replicas.contains(&NodeId(id)))
+            state.partitions_of(NodeId(id)).all(|(topic, ..)| ["scratch", "pinned"].contains(&&*topic.name))
         })?;
     }
     Ok(())

@@ -111,6 +111,10 @@ pub(super) fn copy_folder(disk: &MemoryDisk, from: &Path, to: &Path) -> Result<(
 
 fn damage_journal(world: &World, disk: &MemoryDisk) -> Result<()> {
     let marker = Path::new(DATA).join("chronik-journal");
+    if !disk.exists(&marker)? {
+        // The journal is created when it is first used.
+        return Ok(());
+    }
     let on_device = disk.content(&marker.join("location")).ok().map(String::from_utf8).transpose()?;
     let folder = on_device.map_or_else(|| marker.clone(), PathBuf::from);
     let how = world.below(6);

@@ -2,8 +2,10 @@
 //! catches up, the leader's disk dies and the election is unclean, or the follower itself fails, or it has no room.
 //!
 //! No key that the follower held may be lost. The follower may copy the whole log again only if it was down for longer
-//! than `delete.retention.ms`. In the end it must have the same keys as the leader.
+//! than `delete.retention.ms`, or a power loss has taken the evidence to the contrary. In the end it must have the same
+//! keys as the leader.
 
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -97,9 +99,10 @@ impl Run<'_> {
             replicas.iter().copied().filter(|id| *id != leader).take(absent).collect();
         let follower = *replicas.last().context("there is a follower")?;
         let mut held = Table::new();
+        let mut has_evidence = !self.is_long;
         for id in &replicas {
             held = self.model.table();
-            self.cluster.crash(*id, if world.chance(50) { Death::Killed } else { Death::PowerLoss });
+            has_evidence &= self.crash(*id, if world.chance(50) { Death::Killed } else { Death::PowerLoss });
             self.cluster.expect_within(SETTLE_MAX, "the follower is fenced", |it| !it.is_in_sync(*id))?;
             self.write(10, KEYS)?;
         }
@@ -127,8 +130,20 @@ impl Run<'_> {
             self.model.table()
         );
         let has_replaced = marks::hits(Mark::LogReplaced) > replaced_before;
-        ensure!(self.is_long || !has_replaced, "n{follower} has copied its log again after a short absence");
+        ensure!(
+            !(has_evidence && has_replaced),
+            "n{follower} has copied its log again after a short absence"
+        );
         Ok(())
+    }
+
+    /// Crashes a follower. Returns false if that has taken its `in-sync-checkpoint`, which is never synced.
+    fn crash(&mut self, id: NodeId, death: Death) -> bool {
+        let disk = self.cluster.nodes[&id].disk.clone();
+        let path = Path::new(plan::DATA).join(format!("{TOPIC}-0/in-sync-checkpoint"));
+        let before = disk.content(&path).ok();
+        self.cluster.crash(id, death);
+        disk.content(&path).ok() == before
     }
 
     fn create_topic(&mut self) -> Result<()> {

@@ -85,9 +85,10 @@ impl Run {
         brokers.retain(|id| cluster.replicas_are(*id, |it| it.isr.iter().any(|other| other != id)));
         let Some(victim) = cluster.world.pick(&brokers) else { return Ok(None) };
         cluster.crash(victim, Death::Killed);
+        // If the victim was among the last in sync, an election after another fault would wait for its old disk.
         let is_spare = |cluster: &Cluster| {
             cluster.down().contains(&victim)
-                && cluster.replicas_are(victim, |it| it.has_leader() && !it.isr.contains(&victim))
+                && cluster.replicas_are(victim, |it| it.has_leader() && !it.was_in_sync(victim))
         };
         cluster.run_until(cluster.world.now() + WAIT_MAX, is_spare)?;
         let is_replaced = is_spare(cluster);
