@@ -115,6 +115,20 @@ fn a_cleaning_keeps_no_removed_segment_open() {
 }
 
 #[test]
+fn a_group_may_have_more_segments_than_files_may_be_open() {
+    let mut log = open(&MemoryDisk::new(1), options());
+    for value in 0..200 {
+        put(&mut log, 0, &[("a", Some(&value.to_string()))]);
+        seal(&mut log, 0);
+    }
+    let unloaded = log.read(Offset(7), 1, log.end_offset(), true).unwrap();
+    assert_eq!(clean(&mut log, 0, 10), Offset(200));
+    assert_eq!(content(&log).0, [(199, "a".to_owned(), Some("199".to_owned()))]);
+    let bytes = unloaded.load().unwrap();
+    assert_eq!(BatchIter::new(&bytes).next().unwrap().unwrap().header().base_offset(), Offset(7));
+}
+
+#[test]
 fn old_messages_stay_as_they_are_when_their_segment_has_no_room_to_grow() {
     let old = include_bytes!("../../tests/fixtures/old-formats/magic1-none.log");
     let mut log = open(&MemoryDisk::new(1), options());

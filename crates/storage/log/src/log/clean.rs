@@ -205,8 +205,9 @@ impl Log {
         self.refuse_if_poisoned()?;
         let Some(at) = self.place_of_originals(&cleaned) else { return Ok(Err(cleaned)) };
         self.leave_journal_below(self.segments[at + cleaned.originals.len()].base())?;
-        // Keep the original files open for their current readers, since new files take over their names.
-        for (files, _) in &cleaned.originals {
+        // Keep the original files open for their current readers, since new files take over their names. The log and
+        // the group have one reference each. A group may have more segments than the process can have open files.
+        for (files, _) in cleaned.originals.iter().filter(|(files, _)| Arc::strong_count(files) > 2) {
             files.retire(&self.files).context("open", &files.path(Kind::Log))?;
         }
         self.cleaned_to_swap(&cleaned)?;
