@@ -41,7 +41,11 @@ impl<T> GroupShard<T> {
             return Vec::new();
         };
         let existing = known.topics().into_iter().filter_map(|id| at.view.topic_by_id(id));
-        let topics = existing.map(|topic| (topic.clone(), known.initialized(topic.id).collect::<Vec<_>>()));
+        // After a recovery from older metadata, a topic may have fewer partitions than the group has initialized.
+        let topics = existing.map(|topic| {
+            let partitions: Vec<_> = known.initialized(topic.id).filter(|index| topic.has(*index)).collect();
+            (topic, partitions)
+        });
         topics.filter(|(_, partitions)| !partitions.is_empty()).collect()
     }
 }

@@ -115,6 +115,13 @@ fn empty_group() -> World {
 }
 
 #[test]
+fn a_partition_that_older_metadata_lacks_is_not_listed() {
+    let mut world = empty_group();
+    world.cluster.topics.get_mut("a").unwrap().1.truncate(1);
+    assert_eq!(initialized(&mut world), [("a".to_owned(), 1), ("b".to_owned(), 1)]);
+}
+
+#[test]
 fn the_first_response_has_the_partitions() {
     let mut world = world();
     assert_eq!(ask(&mut world, beat("m", 0, &["a"])), "epoch 3 [a0 a1], next in 5000");
