@@ -403,8 +403,15 @@ impl Operator {
                 .next_back()
                 .zip(retention_ms)
                 .is_some_and(|((_, at_ms), ms)| is_due_since(*at_ms, ms));
+            // Records that were written after the list was made push older ones beyond `retention.bytes`.
+            let has_grown_since =
+                self.settings.least(topic, ["retention.bytes", "log.retention.bytes"]).is_some()
+                    && after
+                        .get(&(topic.clone(), *partition))
+                        .is_some_and(|served| served.records.values().any(|at_ms| *at_ms >= asked_ms));
             let is_excused = |offset: i64| {
-                offset < start && has_expired_since || lists(&listed, topic, *partition, offset)
+                offset < start && (has_expired_since || has_grown_since)
+                    || lists(&listed, topic, *partition, offset)
             };
             if let Some(offset) = gone.keys().find(|offset| !is_excused(**offset)) {
                 bail!(
