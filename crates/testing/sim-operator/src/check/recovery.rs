@@ -94,6 +94,10 @@ impl Operator {
                     })
                 });
                 self.excuse_remote_records(&topic.name, starts, self.wire.env.now().0);
+                if self.schedules().iter().any(|(schedule, _)| *schedule == topic.name) {
+                    // A pending record may be found only through an index that is in the bucket.
+                    self.lose_records(&topic, "recover-quorum", |_| true);
+                }
                 unknown.extend(has_remote_records.then_some(topic));
             }
         }
@@ -489,7 +493,10 @@ impl Operator {
         let topics: Vec<_> = own.filter(|name| name != SCHEMAS && !schedules.contains(name)).collect();
         let mut holdings = Holdings::new();
         for topic in topics {
-            for log in self.within(BOUND, |operator| operator.read_topic(&topic, true))?.1 {
+            let read = |operator: &mut Operator| {
+                operator.read_topic(&topic, true).or_else(|error| operator.abort_hanging().and(Err(error)))
+            };
+            for log in self.within(BOUND, read)?.1 {
                 let served = holdings.entry((topic.clone(), log.partition)).or_default();
                 served.start = served.start.max(log.start);
                 served.records.extend(log.records.iter().map(|record| (record.offset, record.timestamp_ms)));

@@ -134,7 +134,9 @@ impl<'a> Judge<'a> {
 
     fn is_key_erased(&self, key: &[u8]) -> bool {
         let subject = format!("{} {}", self.topic.replace('.', "_"), String::from_utf8_lossy(key));
-        self.table.entry.may_remove_rows() && self.excuses.covers(Excuse::Erase, &subject, 0)
+        // An upsert table allows an erasure once its topic is deleted.
+        (self.table.entry.may_remove_rows() || self.ever(Excuse::Delete))
+            && self.excuses.covers(Excuse::Erase, &subject, 0)
     }
 
     /// Checks a view that was taken after the table had noticed every loss of records in its topic.
@@ -359,7 +361,15 @@ impl<'a> Judge<'a> {
         let covers = |excuse| self.excuses.covers(excuse, self.topic, due.round);
         // A table begins at the start of the log, and records no gap for what was deleted before.
         let is_before_first = self.firsts.get(&due.partition).is_none_or(|first| due.offset < *first);
+        // After a restore, the table has the former records at these offsets until it notices that they are lost.
+        let is_unnoticed = |gap: &Gap| {
+            gap.is_divergence
+                && gap.partition == due.partition
+                && gap.first <= due.offset
+                && !view.gaps.contains(gap)
+        };
         self.is_in_gap(due.partition, due.offset, false)
+            || self.ever(Excuse::Restore) && self.gaps.iter().any(is_unnoticed)
             || view.warns_of_failback && self.is_in_hidden_divergence(view, due)
             || view.warns_of_loss
                 && self.logs.iter().all(|log| log.partition != due.partition || due.offset < log.start)

@@ -182,7 +182,7 @@ impl Operator {
                 TableState::Forgotten => self.excuses.covers(Excuse::Delete, TABLES, 0),
             };
             ensure!(is_excused, "table is gone: that of {topic} was not dropped");
-            for damage in &table.damage {
+            for damage in table.damage.iter().filter(|_| !self.may_be_gone_from_store(table)) {
                 let was_current = damage.next_ms > Some(damage.found_ms + self.site.clock_error_ms());
                 ensure!(!was_current, "table lacks a file: {}", damage.text);
             }
@@ -193,14 +193,14 @@ impl Operator {
     }
 
     /// Drops the tables that the operator's commands have blocked, so that new ones are created. A table is blocked if
-    /// its mode differs from its topic's setting. If `is_stuck`, the catalog may have lost records, and all tables are
-    /// dropped. Returns whether any table was dropped.
+    /// its mode differs from its topic's setting, or if it was dropped and a restore has brought its entry back. If
+    /// `is_stuck`, the catalog may have lost records, and all tables are dropped. Returns whether any table was dropped.
     fn remedy_tables(&mut self, wanted: &mut [Wanted], is_stuck: bool) -> Result<bool> {
         let mut has_dropped = false;
         for one in &mut *wanted {
             let is_other =
                 self.ledger.lock().tables.listed(one.id).is_some_and(|it| it.entry.mode != one.mode);
-            if is_other || is_stuck {
+            if is_other || is_stuck || self.is_gone_from_store(one) {
                 self.act(&format!("chronik table drop {} --yes", one.topic))?;
                 let step = format!("chronik topic alter {} --set {}={}", one.topic, TableMode::KEY, one.mode);
                 self.within(BOUND, |operator| operator.act(&step)?.then_some(()).context("not served"))?;
@@ -209,6 +209,24 @@ impl Operator {
             }
         }
         Ok(has_dropped)
+    }
+
+    /// Whether a restore may have brought back the entry of a table whose files a drop has deleted.
+    fn may_be_gone_from_store(&self, table: &History) -> bool {
+        let topic = &table.entry.topic;
+        table.views.is_empty()
+            && self.excuses.covers(Excuse::Restore, topic, 0)
+            && self.excuses.covers(Excuse::Drop, &topic.replace('.', "_"), 0)
+    }
+
+    fn is_gone_from_store(&mut self, Wanted { topic, id, .. }: &Wanted) -> bool {
+        let may_be_gone =
+            self.ledger.lock().tables.listed(*id).is_some_and(|it| self.may_be_gone_from_store(it));
+        may_be_gone
+            && self
+                .command(User::Admin, &format!("table describe {topic}"))
+                .output
+                .contains("has no metadata")
     }
 
     fn check_caught_up(&mut self, one: &mut Wanted) -> Result<()> {
@@ -257,7 +275,7 @@ impl Operator {
                 (TableState::Dropping, ..) => {
                     bail!("table stays: the drop of {} does not end", table.entry.topic)
                 }
-                _ if self.may_have_lost_tables() => {}
+                _ if self.may_have_lost_tables() || self.may_be_gone_from_store(table) => {}
                 (TableState::Listed, Some(damage), _) if table.is_damaged => {
                     bail!("table lacks a file: {}", damage.text)
                 }

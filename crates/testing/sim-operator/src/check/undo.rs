@@ -195,10 +195,20 @@ impl Operator {
         if self.excuses.has(Excuse::Lose, CATALOG) {
             self.act("chronik tier rebuild --url $STORE")?;
         }
-        if self.topics.iter().any(|topic| self.excuses.may_be_torn(&topic.name, 0)) {
+        self.abort_hanging()
+    }
+
+    /// Aborts the hanging transactions that an operator action or a fault explains.
+    pub(super) fn abort_hanging(&mut self) -> Result<()> {
+        let is_torn = |operator: &Operator, topic: &str| {
+            let records = &operator.ledger.lock().records;
+            operator.excuses.may_be_torn(topic, 0)
+                || records.iter().any(|sent| sent.topic == topic && sent.excuses.contains(&Excuse::Tear))
+        };
+        if self.topics.iter().any(|topic| is_torn(self, &topic.name)) {
             for open in self.command(User::Admin, "transaction why").json().as_array().into_iter().flatten() {
                 let topic = open["topic"].as_str().unwrap_or_default();
-                if open["hanging"] == true && self.excuses.may_be_torn(topic, 0) {
+                if open["hanging"] == true && is_torn(self, topic) {
                     let [partition, offset] = [&open["partition"], &open["startOffset"]];
                     self.act(&format!(
                         "chronik transaction abort --partition={topic}-{partition} --start-offset {offset} --force"

@@ -89,7 +89,15 @@ impl Operator {
             Some(remedy) => format!("{} --yes", remedy.replace("--accept-gaps", "--anew")),
             None => format!("topic delete {topic} --execute"),
         };
-        copy.order(&remedy).map(drop).or_else(|error| limit_local_retention(copy, &[topic], error))
+        copy.order(&remedy).map(drop).or_else(|error| limit_local_retention(copy, &[topic], error))?;
+        // A recovery from older metadata can leave a topic with fewer partitions. Its id is the same, so the mirror
+        // does not create the deleted copy again by itself.
+        if text(&row["failure"]).contains("no longer has this partition")
+            && self.topics.iter().any(|it| it.name == topic)
+        {
+            copy.order(&format!("mirror start {} --topic {topic}", self.name))?;
+        }
+        Ok(())
     }
 
     /// Copies a topic again from scratch, as `mirror describe` advises if the copy starts later than its source. That

@@ -37,7 +37,7 @@ impl Operator {
                 _ if item["verdict"] == "not checked" => mirror.is_blind,
                 "topic-setting" => !PROMISED.contains(&part),
                 // For a share group only the start offset is copied, not the finished records beyond it.
-                "group" => part == "(finished)",
+                "group" => part == "(finished)" || self.lacks_partition(part, text(&item["text"])),
                 _ => ["acl", "user", "token", "quota", "client-metrics"].contains(&kind),
             };
             ensure!(stays, "stays behind: {item}");
@@ -45,5 +45,13 @@ impl Operator {
             excluded.push(format!(" --exclude {kind}:{name}{slash}{part}"));
         }
         Ok(excluded.concat())
+    }
+
+    /// Whether a difference is about a partition that a recovery from older metadata has taken from `topic`.
+    fn lacks_partition(&self, topic: &str, difference: &str) -> bool {
+        let named = difference.strip_prefix("its offset in partition ").and_then(|rest| rest.split_once(' '));
+        let index = named.and_then(|(index, _)| index.parse().ok());
+        let topic = self.topics.iter().find(|it| it.name == topic);
+        topic.zip(index).is_some_and(|(topic, index)| topic.partition(index).is_none())
     }
 }
