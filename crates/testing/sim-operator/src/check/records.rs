@@ -56,6 +56,10 @@ impl Operator {
         })?;
         self.settings_excuse();
         let ledger = &mut *self.ledger.lock();
+        // A client that sends by name may not have noticed an undelete.
+        if let Some(&former) = ledger.undeleted.get(&id) {
+            ledger.rename(former, id);
+        }
         let judge = Judge { ledger, excuses: &self.excuses, topic, id };
         for record in
             owed.iter().map(|serial| &ledger.records[*serial]).filter(|record| record.topic_id != id)
@@ -64,7 +68,9 @@ impl Operator {
             let round = if record.is_sent_by_id { record.round } else { 0 };
             ensure!(
                 self.excuses.covers(Excuse::Delete, topic, round),
-                "lost: {topic} is gone, and was not deleted"
+                "lost: {topic} is gone with offset {:?} of round {}, and was not deleted",
+                record.offset,
+                record.round
             );
         }
         logs.iter().try_for_each(|log| judge.check(log, &owed))?;

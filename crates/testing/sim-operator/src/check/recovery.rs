@@ -111,6 +111,13 @@ impl Operator {
         if restores {
             self.site.restore()?;
             self.excuse_later_records(&backup, &uploaded);
+            for topic in self.topics.clone() {
+                if is_tiered(&backup.settings, &topic.name) && !is_tiered(&self.settings.checked, &topic.name)
+                {
+                    let word = "the backup relies on objects that switching tiering off has deleted";
+                    self.lose_records(&topic, word, |sent| sent.round <= backup.round);
+                }
+            }
         }
         if let Some(node) = lost {
             // List the wiped directories in `chronik.log.dirs.lost`, or the broker would wait for them.

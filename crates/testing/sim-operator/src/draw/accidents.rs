@@ -1,6 +1,7 @@
 //! The accidents that some runs have between their rounds: an undelete, or a recovery from a backup.
 
 use super::{Draw, Values};
+use crate::mirror::moves::FOLLOWING_TIME;
 use crate::operator::{Focus, Operator};
 
 /// Settings that only the backup has. They must not take effect before the recovery is confirmed.
@@ -50,7 +51,9 @@ impl Draw {
     /// Schedules a backup of the standby that the applications are about to move to, if this seed has an accident.
     pub(super) fn back_up_standby(&mut self, operator: &Operator, name: &str) {
         if self.accident(operator).is_some() {
-            self.due.extend(["check".to_owned(), format!("at {name} backup")]);
+            // Without the wait, the backup could have settings that the check has just undone at the source.
+            let wait = format!("wait {}", FOLLOWING_TIME.as_millis());
+            self.due.extend(["check".to_owned(), wait, format!("at {name} backup")]);
         }
     }
 

@@ -49,6 +49,13 @@ impl Operator {
             if let Some(topic) =
                 topics.iter().find(|topic| rows("partitions").all(|row| row["topic"] != **topic))
             {
+                // A recovery from older metadata can bring back a topic, or take partitions from it, under the same id.
+                // The mirror does not create a deleted copy of that topic again by itself.
+                if home.excuses.covers(Excuse::Lose, topic, 0)
+                    && described["problems"].to_string().contains("its copy was deleted")
+                {
+                    copy.order(&format!("mirror start {name} --topic {topic}"))?;
+                }
                 bail!("left behind: {} has no copy of {topic}: {}", copy.name, described["problems"]);
             }
             if let Some(row) = rows("partitions").find(|row| row["failure"].is_string()) {
@@ -89,15 +96,7 @@ impl Operator {
             Some(remedy) => format!("{} --yes", remedy.replace("--accept-gaps", "--anew")),
             None => format!("topic delete {topic} --execute"),
         };
-        copy.order(&remedy).map(drop).or_else(|error| limit_local_retention(copy, &[topic], error))?;
-        // A recovery from older metadata can leave a topic with fewer partitions. Its id is the same, so the mirror
-        // does not create the deleted copy again by itself.
-        if text(&row["failure"]).contains("no longer has this partition")
-            && self.topics.iter().any(|it| it.name == topic)
-        {
-            copy.order(&format!("mirror start {} --topic {topic}", self.name))?;
-        }
-        Ok(())
+        copy.order(&remedy).map(drop).or_else(|error| limit_local_retention(copy, &[topic], error))
     }
 
     /// Copies a topic again from scratch, as `mirror describe` advises if the copy starts later than its source. That

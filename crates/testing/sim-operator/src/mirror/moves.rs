@@ -20,7 +20,7 @@ use crate::settings::{Level, Overrides, Settings, TARGET, TIERING};
 
 /// How long the mirror may take to copy settings and offsets. A change may just miss one of the mirror's rounds. The
 /// rounds are 2 s apart, and each waits up to 2 s for markers, and then for the records to be copied.
-const FOLLOWING_TIME: Duration = Duration::from_secs(8);
+pub(crate) const FOLLOWING_TIME: Duration = Duration::from_secs(8);
 /// The settings of a topic that its applications depend on.
 pub(super) const PROMISED: [&str; 4] =
     ["cleanup.policy", "retention.ms", TARGET, "errors.deadletterqueue.group.enable"];
@@ -50,7 +50,8 @@ impl Operator {
             };
             let former = home.trade_places(next, &mirror)?;
             home.declare(&promised, |level, _| mirror.is_blind && matches!(level, Level::Topic(_)))?;
-            home.check_promised(&promised)?;
+            // The broker that is asked may not have seen the declared settings yet.
+            home.within(BOUND, |home| home.check_promised(&promised))?;
             home.declare(&former, |_, key| OF_SITE.iter().any(|own| key.starts_with(own)))?;
             home.settings = Settings::default();
             home.settings.checked = home.within(BOUND, Operator::overrides)?;
@@ -82,7 +83,8 @@ impl Operator {
             self.stop_clients(|job| job.kind == "transactions")?;
         }
         let option = if mirror.is_blind { " --no-fence" } else { "" };
-        self.within(BOUND, |home| {
+        // The load's consumers read a topic from its start if its id is another here, and must catch up first.
+        self.within(3 * BOUND, |home| {
             let excluded = home.verify(next, mirror, "")?;
             next.order(&format!("mirror cutover {name} --yes{option}{excluded}"))
         })?;
@@ -236,7 +238,7 @@ impl Operator {
                 Level::Group(name) => Owner::Group(name.clone()),
                 _ => continue,
             };
-            let found = self.within(BOUND, |home| Ok(home.client.settings(&owner)?))?;
+            let found = self.client.settings(&owner)?;
             for (key, value) in settings {
                 let found = found.iter().find(|it| it.name == *key).and_then(|it| it.value.as_deref());
                 // Accept a longer retention: a mirror may have its own, and a failback does not shorten it.

@@ -37,7 +37,7 @@ impl Operator {
                 _ if item["verdict"] == "not checked" => mirror.is_blind,
                 "topic-setting" => !PROMISED.contains(&part),
                 // For a share group only the start offset is copied, not the finished records beyond it.
-                "group" => part == "(finished)" || self.lacks_partition(part, text(&item["text"])),
+                "group" => part == "(finished)" || self.is_beyond_end(part, text(&item["text"]))?,
                 _ => ["acl", "user", "token", "quota", "client-metrics"].contains(&kind),
             };
             ensure!(stays, "stays behind: {item}");
@@ -47,11 +47,14 @@ impl Operator {
         Ok(excluded.concat())
     }
 
-    /// Whether a difference is about a partition that a recovery from older metadata has taken from `topic`.
-    fn lacks_partition(&self, topic: &str, difference: &str) -> bool {
-        let named = difference.strip_prefix("its offset in partition ").and_then(|rest| rest.split_once(' '));
-        let index = named.and_then(|(index, _)| index.parse().ok());
-        let topic = self.topics.iter().find(|it| it.name == topic);
-        topic.zip(index).is_some_and(|(topic, index)| topic.partition(index).is_none())
+    /// Whether a difference is about a committed offset whose records or partition a recovery has taken from `topic`.
+    fn is_beyond_end(&mut self, topic: &str, difference: &str) -> Result<bool> {
+        let ["its", "offset", "in", "partition", index, "is", offset, ..] =
+            difference.split(' ').collect::<Vec<_>>()[..]
+        else {
+            return Ok(false);
+        };
+        let offset: i64 = offset.parse()?;
+        Ok(self.read(topic)?.1.get(index.parse::<usize>()?).is_none_or(|log| offset > log.end))
     }
 }
