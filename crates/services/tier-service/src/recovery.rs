@@ -167,7 +167,8 @@ impl Tiering {
             {
                 at = own.end.min(other.end);
             }
-            at.min(local.end)
+            // The bucket ends before the local segments begin if the partition has started anew since they were written.
+            at.min(local.end).min(remote.end)
         });
         agreed.ok_or(Failure::Stale)
     }
