@@ -93,6 +93,8 @@ impl Operator {
                         it.start < *start && it.records.range(it.start..*start).next().is_some()
                     })
                 });
+                // The replica with the lowest local start may be the one that is lost.
+                let starts = starts.filter(|_| lost.is_none());
                 self.excuse_remote_records(&topic.name, starts, self.wire.env.now().0);
                 if self.schedules().iter().any(|(schedule, _)| *schedule == topic.name) {
                     // A pending record may be found only through an index that is in the bucket.
@@ -162,6 +164,9 @@ impl Operator {
                 topic.name
             );
         }
+        if restores {
+            self.drop_gone_tables()?;
+        }
         self.check(false)?;
         self.coverage.restores += u64::from(restores);
         self.coverage.recoveries += u64::from(!restores);
@@ -224,7 +229,10 @@ impl Operator {
     /// none.
     fn excuse_later_topic(&mut self, topic: &Topic, backup: &Backup, word: &str) {
         match &*topic.name {
-            SCHEMAS => self.forget_later_schemas(backup),
+            SCHEMAS => {
+                self.excuses.lose_named(SCHEMAS, word);
+                self.forget_later_schemas(backup);
+            }
             TABLES => self.forget_tables(),
             OFFSETS | SHARE_STATE | TRANSACTIONS => self.lose_records(topic, word, |_| false),
             name => self.excuses.give(Excuse::Delete, name, word),
@@ -530,13 +538,20 @@ impl Operator {
     }
 }
 
-/// Whether an object is a segment whose deletion may have begun before the outage: its topic was deleted or no longer
-/// tiered, it begins below its partition's start, or a later upload has replaced it.
+/// Whether an object's deletion may have begun before the outage: a later upload has replaced it, or it is a segment
+/// that begins below its partition's start, or whose topic was deleted or no longer tiered.
 fn is_spare(object: &Object, all: &[Object], starts: &[(String, i64)]) -> bool {
     fn place(object: &Object) -> Option<(&str, i64)> {
         let (folder, name) = object.key.rsplit_once('/')?;
         folder.rsplit_once('/')?.1.parse::<i32>().ok()?;
         Some((folder, name.split_once('-')?.0.parse().ok()?))
+    }
+    // A broker's saved state is named BROKER-SEQUENCE.
+    if let Some((stem, _)) = object.key.rsplit_once('-').filter(|_| object.key.contains("/.chronik/saved/")) {
+        let is_later = |other: &Object| {
+            other.key.rsplit_once('-').is_some_and(|(its, _)| its == stem) && other.key > object.key
+        };
+        return all.iter().any(is_later);
     }
     let Some((folder, base)) = place(object) else { return false };
     // The files of one segment differ in their extension.

@@ -66,9 +66,17 @@ impl Operator {
         self.settings.constant(&Level::Topic(schedule.to_owned()), TARGET, "") == Some(target)
     }
 
-    /// Describes a schedule that has received records since `since` although its target topic does not exist.
+    /// Describes a schedule that has received records since `since` that are due, although its target does not exist.
     pub(super) fn schedule_trouble(&self, since: Duration) -> Option<String> {
-        self.ledger.lock().clients.iter().filter(|client| client.served >= since).find_map(|client| {
+        let now_ms = self.wire.env.now().0;
+        let since_ms = now_ms - self.now().saturating_sub(since).as_millis() as i64;
+        let ledger = self.ledger.lock();
+        // A client counts as served also if only its cancellations are accepted.
+        let has_received = |topic: &str| {
+            let is_due = |it: &Scheduled| it.acknowledged_ms >= Some(since_ms) && it.due_ms() <= now_ms;
+            ledger.scheduled.iter().any(|it| it.sent.topic == topic && is_due(it))
+        };
+        ledger.clients.iter().filter(|client| has_received(&client.job.topic)).find_map(|client| {
             let Job { topic, target, .. } = &client.job;
             let is_missing = |target: &&String| self.topics.iter().all(|it| it.name != **target);
             let target =
@@ -271,8 +279,13 @@ impl Judge<'_> {
         );
         let count = self.logs.len() as i32;
         let fewest = if self.excuses.covers(Excuse::Grow, self.target, sent.round) { 1 } else { count };
+        // A recovery from older metadata takes the added partitions away again.
+        let may_have_shrunk =
+            [Excuse::Grow, Excuse::Lose].iter().all(|it| self.excuses.covers(*it, self.target, sent.round));
         ensure!(
-            sent.key.is_empty() || (fewest..=count).any(|it| java::partition_of(&sent.key, it) == partition),
+            sent.key.is_empty()
+                || may_have_shrunk
+                || (fewest..=count).any(|it| java::partition_of(&sent.key, it) == partition),
             "misplaced: its key belongs in another of {count} partitions"
         );
         let error_ms = if self.may_restamp || sent.round < self.ledger.round { self.error_ms } else { 0 };

@@ -193,14 +193,14 @@ impl Operator {
     }
 
     /// Drops the tables that the operator's commands have blocked, so that new ones are created. A table is blocked if
-    /// its mode differs from its topic's setting, or if it was dropped and a restore has brought its entry back. If
-    /// `is_stuck`, the catalog may have lost records, and all tables are dropped. Returns whether any table was dropped.
+    /// its mode differs from its topic's setting. If `is_stuck`, the catalog may have lost records, and all tables are
+    /// dropped. Returns whether any table was dropped.
     fn remedy_tables(&mut self, wanted: &mut [Wanted], is_stuck: bool) -> Result<bool> {
         let mut has_dropped = false;
         for one in &mut *wanted {
             let is_other =
                 self.ledger.lock().tables.listed(one.id).is_some_and(|it| it.entry.mode != one.mode);
-            if is_other || is_stuck || self.is_gone_from_store(one) {
+            if is_other || is_stuck {
                 self.act(&format!("chronik table drop {} --yes", one.topic))?;
                 let step = format!("chronik topic alter {} --set {}={}", one.topic, TableMode::KEY, one.mode);
                 self.within(BOUND, |operator| operator.act(&step)?.then_some(()).context("not served"))?;
@@ -219,14 +219,23 @@ impl Operator {
             && self.excuses.covers(Excuse::Drop, &topic.replace('.', "_"), 0)
     }
 
-    fn is_gone_from_store(&mut self, Wanted { topic, id, .. }: &Wanted) -> bool {
-        let may_be_gone =
-            self.ledger.lock().tables.listed(*id).is_some_and(|it| self.may_be_gone_from_store(it));
-        may_be_gone
-            && self
+    /// Drops the tables that a restore has brought back without their files, as their problem advises.
+    pub(super) fn drop_gone_tables(&mut self) -> Result<()> {
+        let topics: Vec<_> = {
+            let seen = &self.ledger.lock().tables;
+            let suspects = seen.tables.values().filter(|table| self.may_be_gone_from_store(table));
+            suspects.map(|table| table.entry.topic.clone()).collect()
+        };
+        for topic in topics {
+            if self
                 .command(User::Admin, &format!("table describe {topic}"))
                 .output
                 .contains("has no metadata")
+            {
+                self.act(&format!("chronik table drop {topic} --yes"))?;
+            }
+        }
+        Ok(())
     }
 
     fn check_caught_up(&mut self, one: &mut Wanted) -> Result<()> {

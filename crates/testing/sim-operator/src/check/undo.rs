@@ -188,7 +188,8 @@ impl Operator {
         let displaced: Vec<_> =
             self.ledger.lock().clients.iter().filter(is_displaced).map(|it| it.job.group.clone()).collect();
         for group in displaced {
-            if self.excuses.has(Excuse::Move, &group) {
+            // The client may notice that only rounds later, when a recovery brings its topic back.
+            if self.excuses.covers(Excuse::Move, &group, 0) {
                 self.act(&format!("chronik group delete {group}"))?;
             }
         }

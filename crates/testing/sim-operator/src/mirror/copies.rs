@@ -94,6 +94,8 @@ impl Operator {
         }
         let remedy = match text(&row["remedy"]).strip_prefix("chronik ") {
             Some(remedy) => format!("{} --yes", remedy.replace("--accept-gaps", "--anew")),
+            // The registry's topic cannot be deleted.
+            None if topic == SCHEMAS => format!("mirror stop {} --topic {topic} --yes", self.name),
             None => format!("topic delete {topic} --execute"),
         };
         copy.order(&remedy).map(drop).or_else(|error| limit_local_retention(copy, &[topic], error))
