@@ -26,6 +26,9 @@ use crate::terminal::{self, Apis, Terminal};
 pub(crate) const SECRET: &str = "secret";
 /// The timeout for anything that the cluster must do once the faults have ended.
 pub(crate) const BOUND: Duration = Duration::from_mins(1);
+/// How long the mirror may take to copy settings and offsets. A change may just miss one of the mirror's rounds. The
+/// rounds are 2 s apart, and each waits up to 2 s for markers, and then for the records to be copied.
+pub(crate) const FOLLOWING_TIME: Duration = Duration::from_secs(8);
 
 /// Where the steps of a run come from.
 pub enum Script {

@@ -1,8 +1,7 @@
 //! The accidents that some runs have between their rounds: an undelete, or a recovery from a backup.
 
 use super::{Draw, Values};
-use crate::mirror::moves::FOLLOWING_TIME;
-use crate::operator::{Focus, Operator};
+use crate::operator::{FOLLOWING_TIME, Focus, Operator};
 
 /// Settings that only the backup has. They must not take effect before the recovery is confirmed.
 const STALE: [&str; 4] = [

@@ -6,7 +6,7 @@
 //! The commands are those of docs/use/leave-hosted-kafka.md and docs/use/second-site.md.
 
 mod copies;
-pub(crate) mod moves;
+mod moves;
 mod verify;
 
 use std::time::Duration;

@@ -15,12 +15,9 @@ use super::{Mirror, is_mirrored, text};
 use crate::excuses::{Excuse, TABLES};
 use crate::ledger::{Ending, Job, Ledger, Place, Sent};
 use crate::load::tables::Seen;
-use crate::operator::{BOUND, Operator};
+use crate::operator::{BOUND, FOLLOWING_TIME, Operator};
 use crate::settings::{Level, Overrides, Settings, TARGET, TIERING};
 
-/// How long the mirror may take to copy settings and offsets. A change may just miss one of the mirror's rounds. The
-/// rounds are 2 s apart, and each waits up to 2 s for markers, and then for the records to be copied.
-pub(crate) const FOLLOWING_TIME: Duration = Duration::from_secs(8);
 /// The settings of a topic that its applications depend on.
 pub(super) const PROMISED: [&str; 4] =
     ["cleanup.policy", "retention.ms", TARGET, "errors.deadletterqueue.group.enable"];
