@@ -158,6 +158,9 @@ def test_a_running_producer_with_the_id_of_a_copied_one_loses_nothing(servers):
     assert not errors
     assert mirror.metric("forwarded_bytes_total") == 0
     mirror("stop", "--yes")
+    # A topic that is paused, however briefly, refuses the waiting batches for good.
+    metadata = b"".join(path.read_bytes() for path in target.directory.glob("**/__cluster_metadata-0/*.log"))
+    assert b"forwarding" in metadata and b"paused" not in metadata
     for topic, count in counts.items():
         send(new, topic, "new", 4)
         values = [message.value().decode() for message in client.read_messages(target.bootstrap, topic)]

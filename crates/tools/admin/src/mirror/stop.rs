@@ -61,10 +61,10 @@ impl Mirror {
         let mut impatient = client.with_timeout(STATUS_TIMEOUT);
         let lag_ms = self.progress(&mut impatient).ok().and_then(|progress| progress.lag_ms());
         // Ignore errors: a cut-over that has advanced too far refuses the pause, but the stop below is accepted in
-        // every state.
+        // every state. A topic that forwards is not paused, since its producers would be refused for good meanwhile.
         let _ = self.set(
             client,
-            &self.topics_in(&|state| Verb::Pause.applies(state, false)),
+            &self.topics_in(&|state| Verb::Pause.applies(state, false) && !state.forwards()),
             MirrorState::Paused,
         );
         let filled: Vec<Topic> =
