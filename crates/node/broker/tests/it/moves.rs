@@ -402,7 +402,9 @@ fn assert_orphan_is_set_aside(missing: &[&str]) {
     let (disk, records) = rig.end(MemoryDisk::kill);
     let future = Path::new("/b").join(KAFKAS);
     disk.rename(Path::new("/a/t-0"), &future).unwrap();
-    missing.iter().for_each(|file| disk.remove_file(&future.join(file)).unwrap());
+    for file in missing {
+        disk.remove_file(&future.join(file)).unwrap();
+    }
     // Kafka keeps no such file, by which the start would know that a log is missing.
     disk.remove_file(Path::new("/a/log-bounds")).unwrap();
     let content = |folder: &str| {
