@@ -144,7 +144,7 @@ impl Operator {
         })?;
         self.stop_former_mirrors()?;
         let served = self.check_unconfirmed(&objects)?;
-        self.check_others_stay(&held, &served)?;
+        self.check_others_stay(&held, &served, lost.is_some())?;
         self.check_positions(&positions, "deleted unasked", "")?;
         let listed = self.confirm(&served)?;
         for topic in unknown {
@@ -378,13 +378,13 @@ impl Operator {
 
     /// Checks that the recovery has kept the records in `held`. This also covers records that commands and brokers
     /// wrote, which the ledger does not know.
-    fn check_others_stay(&self, held: &Holdings, served: &Holdings) -> Result<()> {
-        let excuses = [Excuse::Expire, Excuse::Lose, Excuse::Delete];
+    fn check_others_stay(&self, held: &Holdings, served: &Holdings, has_lost_node: bool) -> Result<()> {
+        let excuses = [Excuse::Expire, Excuse::Compact, Excuse::Lose, Excuse::Delete];
         for ((topic, partition), gone) in gone(held, served) {
             ensure!(
                 excuses.iter().any(|excuse| self.excuses.has(*excuse, topic))
                     // A replica that is lost may have had records that the others compacted rounds ago.
-                    || self.excuses.covers(Excuse::Compact, topic, 0)
+                    || has_lost_node && self.excuses.covers(Excuse::Compact, topic, 0)
                     || gone.keys().all(|offset| *offset < self.excuses.floor(topic, *partition)),
                 "lost: {topic}-{partition} has had the offsets {} before the recovery",
                 joined(gone.keys(), ", ")
