@@ -1,7 +1,8 @@
 //! The failover: makes mirrored topics writable at once, whether or not the source is reachable.
 //!
-//! The topics are paused first, so that the list of open transactions is exactly what the leaders then abort. Neither
-//! that list nor the lag is worth delaying the failover, so each broker is asked once, with a short timeout.
+//! The topics are paused first, so that the list of open transactions is exactly what the leaders then abort. A topic
+//! that forwards goes on copying, so its list may be a moment old. Neither that list nor the lag is worth delaying the
+//! failover, so each broker is asked once, with a short timeout.
 
 use std::time::Duration;
 
