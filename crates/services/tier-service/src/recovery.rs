@@ -11,7 +11,7 @@ use chronik_broker_core::supervisor::{Context, Problem};
 use chronik_metadata::cluster::LogEnd;
 use chronik_replica::partition::{Partition, PendingTruncation, persist_starts};
 use chronik_replica::truncation::truncate_together;
-use chronik_tier::restore::{self, InBucket, Rebuild, Saved, Survey, choose_in};
+use chronik_tier::restore::{self, InBucket, Rebuild, Saved, SavedPartition, Survey, choose_in};
 use chronik_tier::{Lineage, PartitionId, RemoteSegment, SegmentState, Segments};
 use chronik_types::permit::Reason;
 use chronik_types::{LeaderEpoch, NodeId, Offset, SortedMap, SortedSet, TopicId};
@@ -61,8 +61,7 @@ impl Tiering {
             survey.is_shared = shared.contains(&id.0);
             for partition in of_topic {
                 let key = (partition.topic_id, partition.name.partition);
-                let saved_start = saved.partition(key.0, key.1).map_or(Offset::ZERO, |it| Offset(it.start));
-                match self.compare(&mut survey, partition, saved_start).await {
+                match self.compare(&mut survey, partition, saved.partition(key.0, key.1)).await {
                     Ok(()) => self.remote.set_compared(key),
                     Err(failure) => outcome = Err(failure),
                 }
@@ -105,14 +104,15 @@ impl Tiering {
         &self,
         survey: &mut Survey<'_>,
         partition: &Arc<Partition>,
-        saved_start: Offset,
+        saved: Option<&SavedPartition>,
     ) -> Result<(), Failure> {
         if chronik_types::planted!(RecoverWithoutBucket) {
             return Ok(());
         }
         let id = id_of(partition);
         let local = partition.log_end().ok_or(Failure::Stale)?;
-        let start = local.start.max(saved_start);
+        let lineage = partition.with_log(|log, _| Lineage::of(log)).ok_or(Failure::Stale)?;
+        let start = saved.map_or(local.start, |saved| local.start.max(saved.start_in(&lineage)));
         self.update_catalog(survey, &id, start).await?;
 
         let finished = |all: &Segments| {
@@ -225,7 +225,7 @@ pub(super) fn id_of(partition: &Partition) -> PartitionId {
 
 #[cfg(test)]
 mod tests {
-    use chronik_tier::restore::{SavedPartition, SavedTopic};
+    use chronik_tier::restore::SavedTopic;
     use chronik_types::PartitionIndex;
     use uuid::Uuid;
 
@@ -238,7 +238,11 @@ mod tests {
     fn saved(sequence: u64, topic: TopicId, start: i64) -> Saved {
         let mut saved = Saved { sequence, time: 1000 - sequence.cast_signed(), ..Saved::default() };
         saved.topics.all.insert(restore::Id(topic), SavedTopic { is_tiered: true, ..SavedTopic::default() });
-        saved.merge_partition(topic, PartitionIndex(0), SavedPartition { start, ancestors: Vec::new() });
+        saved.merge_partition(
+            topic,
+            PartitionIndex(0),
+            SavedPartition { start, ..SavedPartition::default() },
+        );
         saved
     }
 

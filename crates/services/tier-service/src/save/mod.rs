@@ -122,20 +122,22 @@ impl Saver {
             }
             let topic_id = partition.topic_id;
             let index = partition.name.partition;
-            let Ok(offsets) = partition.offsets_in(LeaderEpoch::NONE) else { return Next::Idle };
+            let epoch = partition.leader_epoch();
+            let Ok(offsets) = partition.offsets_in(epoch) else { return Next::Idle };
             if !partition.settings().topic.remote_storage {
                 return Next::Idle;
             }
             let describe = |segments: &Segments| {
-                let restored = segments.restored();
-                SavedPartition::new(offsets.log_start, restored.map(|segment| &**segment))
+                let restored = segments.restored().map(|segment| &**segment);
+                SavedPartition { epoch: Some(epoch.0), ..SavedPartition::new(offsets.log_start, restored) }
             };
             let Some(known) = tiering.remote.with(topic_id, index, describe) else { return Next::Again };
-            // A saved start offset beyond the log's end belongs to a log that has been lost. A restore with it would
-            // drop this log's records.
+            // The leader's start replaces even one with a higher epoch, since a node that is restored from a backup uses
+            // its epochs again.
             let saved = self.saved.partitions.get_mut(&Id(topic_id)).and_then(|all| all.get_mut(&index.0));
-            if let Some(saved) = saved.filter(|saved| saved.start > offsets.log_end.0) {
-                saved.start = offsets.log_start.0;
+            if let Some(saved) = saved.filter(|saved| (saved.epoch, saved.start) > (known.epoch, known.start))
+            {
+                (saved.epoch, saved.start) = (known.epoch, known.start);
                 self.has_changed = true;
             }
             self.has_changed |= self.saved.merge_partition(topic_id, index, known);

@@ -2,8 +2,8 @@
 //! offsets, and the offsets of groups.
 //!
 //! Each broker saves what it knows. [`Saved::merge`] keeps the highest version of the topics and of each shard's
-//! offsets, and the highest log start offset of each partition, so neither the order of writes nor a deposed writer
-//! matters. The encoding is JSON in a zstd frame with a checksum; readers ignore members that they do not know.
+//! offsets, and the log start offset of each partition's latest leader, so neither the order of writes nor a deposed
+//! writer matters. The encoding is JSON in a zstd frame with a checksum; readers ignore members that they do not know.
 
 use std::fmt::Display;
 use std::io::{Read, Write};
@@ -14,8 +14,8 @@ use chronik_types::{Offset, PartitionIndex, SortedMap, SortedSet, TopicId, uuid_
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::RemoteSegment;
 use crate::bucket::Error;
+use crate::{Lineage, RemoteSegment};
 
 /// The version of the format. It rises when older readers must not ignore a change.
 const FORMAT: u32 = 0;
@@ -51,7 +51,8 @@ pub struct Saved {
     #[serde(skip)]
     pub sequence: u64,
     pub topics: Topics,
-    /// The partitions of tiered topics that do not begin at 0 or were restored, by topic and index.
+    /// The partitions of tiered topics that do not begin at 0, were restored or have changed their leader, by topic and
+    /// index.
     pub partitions: SortedMap<Id, SortedMap<i32, SavedPartition>>,
     /// By partition of `__consumer_offsets`.
     pub offsets: SortedMap<i32, SavedOffsets>,
@@ -142,6 +143,9 @@ pub struct SavedTopic {
 pub struct SavedPartition {
     /// The log start offset.
     pub start: i64,
+    /// The epoch of the leader whose log began at `start`. Objects of 1.1.0 and earlier have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub epoch: Option<i32>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ancestors: Vec<Ancestor>,
 }
@@ -176,7 +180,7 @@ pub struct SavedOffsets {
 impl SavedPartition {
     /// Describes a partition with this log start and these finished segments.
     pub fn new<'a>(start: Offset, segments: impl Iterator<Item = &'a RemoteSegment>) -> SavedPartition {
-        let mut saved = SavedPartition { start: start.0, ancestors: Vec::new() };
+        let mut saved = SavedPartition { start: start.0, ..SavedPartition::default() };
         for segment in segments.filter(|segment| segment.end > start) {
             let Some(origin) = &segment.origin else { continue };
             let prefix = origin.prefix.to_string();
@@ -199,8 +203,15 @@ impl SavedPartition {
         }
     }
 
+    /// Returns the offset below which the records of `log` are known to be deleted. A later leader that wrote below the
+    /// saved start had lost the saved log, and its records are not the deleted ones.
+    pub fn start_in(&self, log: &Lineage) -> Offset {
+        let later = log.epochs.iter().find(|(epoch, _)| self.epoch.is_some_and(|saved| epoch.0 > saved));
+        later.map_or(Offset(self.start), |(_, first)| Offset(self.start).min(*first))
+    }
+
     fn merge(&mut self, other: SavedPartition) {
-        self.start = self.start.max(other.start);
+        (self.epoch, self.start) = (self.epoch, self.start).max((other.epoch, other.start));
         other.ancestors.into_iter().for_each(|ancestor| self.add(ancestor));
         self.ancestors.retain(|ancestor| ancestor.end > self.start);
         self.ancestors.sort_by_key(|ancestor| (ancestor.end, ancestor.topic_id));
@@ -223,7 +234,7 @@ impl Saved {
 
     /// Merges in what is known of one partition. Returns whether that changed anything.
     pub fn merge_partition(&mut self, id: TopicId, index: PartitionIndex, other: SavedPartition) -> bool {
-        if other == SavedPartition::default() {
+        if other.start == 0 && other.ancestors.is_empty() && other.epoch <= Some(0) {
             return false;
         }
         let known = self.partitions.entry(Id(id)).or_default().entry(index.0).or_default();
@@ -232,8 +243,8 @@ impl Saved {
         *known != before
     }
 
-    /// Keeps the later version of the topics and of each shard's offsets, and each partition's higher start offset. The
-    /// result does not depend on the order.
+    /// Keeps the later version of the topics and of each shard's offsets, and the start offset of each partition's
+    /// later leader. The result does not depend on the order.
     pub fn merge(&mut self, other: Saved) {
         self.time = self.time.max(other.time);
         self.sequence = self.sequence.max(other.sequence);

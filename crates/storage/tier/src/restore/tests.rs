@@ -191,7 +191,7 @@ fn saved(version: i64, topics: u128, start: i64, (epoch, committed): (i32, i64))
     let mut saved = Saved::default();
     let all = (1..=topics).map(|topic| (id(topic), SavedTopic::default())).collect();
     saved.topics = Topics { version, all, ..Topics::default() };
-    saved.merge_partition(id(1).0, PartitionIndex(0), SavedPartition { start, ancestors: Vec::new() });
+    saved.merge_partition(id(1).0, PartitionIndex(0), SavedPartition { start, ..SavedPartition::default() });
     let offsets = SortedMap::from([(id(1), SortedMap::from([(0, SavedOffset(committed, "m".into()))]))]);
     let groups = Groups::from([("billing".to_owned(), offsets)]);
     saved.offsets.insert(7, SavedOffsets { version: (epoch, committed), groups });
@@ -218,6 +218,46 @@ fn stale_writers_and_other_clusters_change_nothing() {
     assert!(emptied.partitions.is_empty() && emptied.offsets[&7].groups.is_empty());
     store.damage(&other, 40);
     assert!(matches!(loaded(), Err(Error::Damaged { .. })));
+}
+
+#[test]
+fn the_start_of_the_latest_leader_counts_in_any_order() {
+    let (id, index) = (partition(1).topic_id, PartitionIndex(0));
+    // Two saved starts, each with its epoch, and the start that counts.
+    let cases = [
+        ((Some(1), 100), (Some(2), 0), 0),
+        ((Some(2), 40), (Some(2), 50), 50),
+        ((None, 100), (Some(0), 40), 40),
+        ((None, 100), (None, 40), 100),
+    ];
+    for (one, other, expected) in cases {
+        for order in [[one, other], [other, one]] {
+            let mut saved = Saved::default();
+            for (epoch, start) in order {
+                saved.merge_partition(id, index, SavedPartition { start, epoch, ancestors: Vec::new() });
+            }
+            let saved = Saved::decode("", &saved.encode()).unwrap();
+            assert_eq!(saved.partition(id, index).unwrap().start, expected, "{order:?}");
+        }
+    }
+}
+
+#[test]
+fn a_saved_start_deletes_no_record_of_a_later_leader() {
+    let saved = SavedPartition { start: 100, epoch: Some(3), ancestors: Vec::new() };
+    // A log's epochs with their first offsets, and where its records that are not deleted begin.
+    let cases: [(&[(i32, i64)], i64); 5] = [
+        (&[], 100),
+        (&[(2, 0), (3, 50)], 100),
+        (&[(3, 0), (4, 120)], 100),
+        (&[(2, 0), (4, 60), (5, 80)], 60),
+        (&[(4, 0)], 0),
+    ];
+    for (epochs, expected) in cases {
+        let epochs = epochs.iter().map(|&(epoch, first)| (LeaderEpoch(epoch), Offset(first))).collect();
+        let log = crate::Lineage { epochs, start: Offset::ZERO, end: Offset(200) };
+        assert_eq!(saved.start_in(&log), Offset(expected), "{:?}", log.epochs);
+    }
 }
 
 #[test]
