@@ -230,7 +230,7 @@ impl Sender {
                     records.into_iter().map(|(index, own)| (index as usize, reason(own))).collect(),
                 )
             }
-            // The target was closed after this broker last looked.
+            // The target was closed after this broker last looked, and its leader is Kafka, which only says "too large".
             _ if self.is_closed_now().await? => return Err(error),
             Error::Refused { message: Some(message), .. } => Outcome::Refused(message.to_string()),
             error => Outcome::Refused(error.to_string()),

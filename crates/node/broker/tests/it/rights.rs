@@ -11,7 +11,7 @@ use chronik_fakes::disk::MemoryDisk;
 use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
 use chronik_types::{ErrorCode, NodeId, ProducerEpoch, ProducerId, TopicId};
 use chronik_wire::Listener;
-use chronik_wire::client::encode_request;
+use chronik_wire::client::{decode_response, encode_request};
 use chronik_wire::messages::*;
 
 const CLUSTER: i8 = 4;
@@ -168,6 +168,23 @@ fn only_brokers_write_as_a_schedule_or_as_dead_letters() {
         }
     }
     assert_eq!(fetch(&mut admin, "t", 0).unwrap(), ["c", "c"]);
+}
+
+#[test]
+fn a_closed_topic_tells_a_schedule_to_wait_and_a_client_that_its_batch_is_too_large() {
+    let (node, mut admin) = guarded();
+    let close = crate::support::requests::set_config((TOPIC, "t"), "max.message.bytes", "0");
+    assert_eq!(admin.call(1, &close).responses[0].error_code, ErrorCode::None);
+    for (id, expected) in
+        [(ProducerId::reserved(1), ErrorCode::PolicyViolation), (ProducerId(1), ErrorCode::MessageTooLarge)]
+    {
+        let mut batch = BatchBuilder::new(Compression::None).producer(id, ProducerEpoch(0), 0);
+        batch.push(NewRecord { value: Some(b"a"), ..NewRecord::default() });
+        let frame = encode_request(9, 1, "chronik-1", &produce_request("t", -1, batch.build())).unwrap();
+        let response = Client::at(&node, Listener::Broker, [127, 0, 0, 1]).raw(frame.slice(4..)).unwrap();
+        let (_, response) = decode_response::<ProduceRequest>(9, response.unwrap()).unwrap();
+        assert_eq!(response.responses[0].partition_responses[0].error_code, expected);
+    }
 }
 
 #[test]

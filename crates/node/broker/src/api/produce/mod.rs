@@ -420,6 +420,10 @@ impl Check<'_> {
         if settings.topic.writer == Writer::Restore {
             return Err(Failure::Explained(Refused::new(ErrorCode::PolicyViolation, READ_ONLY)));
         }
+        // A schedule would take MESSAGE_TOO_LARGE as the verdict on its records, although the topic may open again.
+        if header.is_some_and(|header| header.producer_id().is_reserved()) && settings.topic.is_closed() {
+            return Err(Failure::Code(ErrorCode::PolicyViolation));
+        }
         let mut arrival = Arrival {
             partition: &partition,
             topic: &settings.topic,
