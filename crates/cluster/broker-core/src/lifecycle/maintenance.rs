@@ -169,17 +169,18 @@ fn measure_set_aside(replicas: &Replicas) {
 
 fn remove_expired(replicas: &Replicas, partition: &Arc<Partition>, now: Millis) -> Result<(), LogError> {
     partition.expire(now)?;
-    let removable = partition
-        .with_log(|log, _| Some((log.removable_below()?, log.is_tiered().then(|| log.start_offset()))));
-    let Some((below, tiered_start)) = removable.flatten() else { return Ok(()) };
-    if tiered_start.is_some() {
+    let removable = partition.with_log(|log, _| Some((log.removable_below()?, log.start_offset())));
+    let Some((below, start)) = removable.flatten() else { return Ok(()) };
+    // A tiered log's start offset cannot be derived from its files, so remove no file until that offset is durable. On a
+    // node with an object store, any log may be tiered when it is next opened.
+    let may_be_tiered = replicas.remote.is_some();
+    if may_be_tiered {
         persist_starts(std::slice::from_ref(partition));
     }
     partition.leave_journal(below);
     let removal = partition.with_log(|log, _| {
-        // A tiered log's start offset cannot be derived from its files, so remove no file until that offset is durable.
-        let is_durable = tiered_start == Some(log.start_offset()) && !partition.dir().is_unusable();
-        if log.is_tiered() && !is_durable { Ok(None) } else { log.remove_below_start() }
+        let is_durable = start == log.start_offset() && !partition.dir().is_unusable();
+        if may_be_tiered && !is_durable { Ok(None) } else { log.remove_below_start() }
     });
     if let Some(job) = removal.transpose()?.flatten() {
         tracing::debug!(partition = %partition.name, segments = job.segments().len(), "retention removes segments");
