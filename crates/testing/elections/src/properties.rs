@@ -178,7 +178,10 @@ pub fn check_election(scenario: Scenario, state: &ModelState, election: &Electio
     let is_ranked = unranked.is_empty() || !history.complete.has(leader);
     let running = if is_ranked { running } else { running & history.complete };
     // If the leader's log is damaged, a replica only counts if the controller knows that it was in sync too.
-    let is_complete_known = (scenario.has_elr || after.min_in_sync() == 1) && !history.is_after_unclean;
+    // Kafka's controller erases that knowledge. Without ELR, it covers only the last ISR, even one that cannot commit.
+    let could_any_commit = scenario.min_isr == 1 && after.min_in_sync() == 1;
+    let is_complete_known =
+        (scenario.has_elr || could_any_commit) && !history.is_after_unclean && !history.has_kafka_ruled;
     let running = if state.damaged.has(leader) && !is_complete_known { Set::EMPTY } else { running };
     let is_newer = |id: Id| holds_dropped(id) && log(id).rank() > log(leader).rank();
     fails_if(!scenario.kafka_brokers.has(leader) && running.iter().any(is_newer), Violation::AvoidableLoss)?;
@@ -193,8 +196,8 @@ pub fn check_election(scenario: Scenario, state: &ModelState, election: &Electio
     let is_better_guess = (scenario.kafka_brokers & history.complete).has(leader)
         && history.under_kafka.choice(after.active, false).is_none();
     // Kafka would truncate a damaged log. No replica can prove that it has all the records after the damage.
-    let has_damage =
-        |id: Id| state.damaged.has(id) || (state.damaged.has(leader) && !history.complete.has(id));
+    let was_in_sync = |id: Id| history.complete.has(id) && !history.is_after_unclean;
+    let has_damage = |id: Id| state.damaged.has(id) || (state.damaged.has(leader) && !was_in_sync(id));
     let is_comparable = |id: &Id| !scenario.kafka_brokers.has(*id) && !is_better_guess && !has_damage(*id);
     fails_if(kafkas.filter(is_comparable).is_some_and(holds_dropped), Violation::FewerRecordsThanKafka)?;
     if scenario.is_unclean && !was_recovered {
