@@ -247,6 +247,28 @@ fn the_saved_start_of_a_lost_log_deletes_no_later_record() {
 }
 
 #[test]
+fn what_retention_deleted_stays_deleted_if_the_topic_is_tiered_at_the_next_start() {
+    let site = Site::new();
+    let node = site.start();
+    let tiered = "-c remote.storage.enable=true -c remote.log.copy.disable=true";
+    run(&node, &format!("topic create t -p 1 -c internal.segment.bytes=100 {tiered}"));
+    for record in ["a\n", "b\n", "c\n"] {
+        node.run(&["produce", "t"], record);
+    }
+    let node = site.back_up(node);
+    let untiered = "--set remote.storage.enable=false --set remote.log.delete.on.disable=true";
+    run(&node, &format!("topic alter t {untiered} --set retention.bytes=1 --yes"));
+    let second = site.data.join("t-0/00000000000000000001.log");
+    wait_until("retention has removed two segments", || !second.exists());
+    node.kill();
+    let [current, old] = [&site.data, &site.backup].map(|dir| dir.join("__cluster_metadata-0"));
+    std::fs::remove_dir_all(&current).unwrap();
+    std::fs::rename(old, current).unwrap();
+
+    assert_eq!(run(&site.recover(), "consume t"), "c\n");
+}
+
+#[test]
 fn a_standby_takes_none_of_its_sources_segments_from_a_shared_bucket() {
     let site = Site::new();
     let standby = Site { bucket: site.bucket.clone(), ..Site::new() };
