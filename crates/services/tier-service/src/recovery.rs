@@ -111,8 +111,9 @@ impl Tiering {
         }
         let id = id_of(partition);
         let local = partition.log_end().ok_or(Failure::Stale)?;
-        let lineage = partition.with_log(|log, _| Lineage::of(log)).ok_or(Failure::Stale)?;
-        let start = saved.map_or(local.start, |saved| local.start.max(saved.start_in(&lineage)));
+        let saved_start =
+            partition.with_log(|log, _| saved.map_or(Offset::ZERO, |it| it.start_in(log.epochs())));
+        let start = local.start.max(saved_start.ok_or(Failure::Stale)?);
         self.update_catalog(survey, &id, start).await?;
 
         let finished = |all: &Segments| {

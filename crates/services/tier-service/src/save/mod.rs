@@ -122,22 +122,21 @@ impl Saver {
             }
             let topic_id = partition.topic_id;
             let index = partition.name.partition;
-            let epoch = partition.leader_epoch();
-            let Ok(offsets) = partition.offsets_in(epoch) else { return Next::Idle };
+            let Ok(offsets) = partition.offsets() else { return Next::Idle };
             if !partition.settings().topic.remote_storage {
                 return Next::Idle;
             }
+            let epoch = partition.with_log(|log, _| Some(log.epochs().last()?.0.0)).flatten();
             let describe = |segments: &Segments| {
                 let restored = segments.restored().map(|segment| &**segment);
-                SavedPartition { epoch: Some(epoch.0), ..SavedPartition::new(offsets.log_start, restored) }
+                SavedPartition { epoch, ..SavedPartition::new(offsets.log_start, restored) }
             };
             let Some(known) = tiering.remote.with(topic_id, index, describe) else { return Next::Again };
-            // The leader's start replaces even one with a higher epoch, since a node that is restored from a backup uses
-            // its epochs again.
+            // A higher saved start offset belongs to a log that has been lost. Its epoch does not show that if the node was
+            // restored from a backup, and uses the same epochs again.
             let saved = self.saved.partitions.get_mut(&Id(topic_id)).and_then(|all| all.get_mut(&index.0));
-            if let Some(saved) = saved.filter(|saved| (saved.epoch, saved.start) > (known.epoch, known.start))
-            {
-                (saved.epoch, saved.start) = (known.epoch, known.start);
+            if let Some(saved) = saved.filter(|saved| saved.start > known.start) {
+                (saved.start, saved.epoch) = (known.start, known.epoch);
                 self.has_changed = true;
             }
             self.has_changed |= self.saved.merge_partition(topic_id, index, known);

@@ -2,20 +2,20 @@
 //! offsets, and the offsets of groups.
 //!
 //! Each broker saves what it knows. [`Saved::merge`] keeps the highest version of the topics and of each shard's
-//! offsets, and the log start offset of each partition's latest leader, so neither the order of writes nor a deposed
-//! writer matters. The encoding is JSON in a zstd frame with a checksum; readers ignore members that they do not know.
+//! offsets, and the highest log start offset of each partition, so neither the order of writes nor a deposed writer
+//! matters. The encoding is JSON in a zstd frame with a checksum; readers ignore members that they do not know.
 
 use std::fmt::Display;
 use std::io::{Read, Write};
 
 use bytes::Bytes;
 use chronik_config::StateKind;
-use chronik_types::{Offset, PartitionIndex, SortedMap, SortedSet, TopicId, uuid_from_text};
+use chronik_types::{LeaderEpoch, Offset, PartitionIndex, SortedMap, SortedSet, TopicId, uuid_from_text};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::RemoteSegment;
 use crate::bucket::Error;
-use crate::{Lineage, RemoteSegment};
 
 /// The version of the format. It rises when older readers must not ignore a change.
 const FORMAT: u32 = 0;
@@ -51,8 +51,7 @@ pub struct Saved {
     #[serde(skip)]
     pub sequence: u64,
     pub topics: Topics,
-    /// The partitions of tiered topics that do not begin at 0, were restored or have changed their leader, by topic and
-    /// index.
+    /// The partitions of tiered topics that do not begin at 0 or were restored, by topic and index.
     pub partitions: SortedMap<Id, SortedMap<i32, SavedPartition>>,
     /// By partition of `__consumer_offsets`.
     pub offsets: SortedMap<i32, SavedOffsets>,
@@ -143,7 +142,7 @@ pub struct SavedTopic {
 pub struct SavedPartition {
     /// The log start offset.
     pub start: i64,
-    /// The epoch of the leader whose log began at `start`. Objects of 1.1.0 and earlier have none.
+    /// The latest leader epoch of the log that began at `start`. Objects of 1.1.0 and earlier have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub epoch: Option<i32>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -203,15 +202,15 @@ impl SavedPartition {
         }
     }
 
-    /// Returns the offset below which the records of `log` are known to be deleted. A later leader that wrote below the
-    /// saved start had lost the saved log, and its records are not the deleted ones.
-    pub fn start_in(&self, log: &Lineage) -> Offset {
-        let later = log.epochs.iter().find(|(epoch, _)| self.epoch.is_some_and(|saved| epoch.0 > saved));
-        later.map_or(Offset(self.start), |(_, first)| Offset(self.start).min(*first))
+    /// Returns the offset below which records are known to be deleted, in a log with these `epochs` and their first
+    /// offsets. A later leader that wrote below the saved start had lost the saved log, so its records are other ones.
+    pub fn start_in<'a>(&self, epochs: impl IntoIterator<Item = &'a (LeaderEpoch, Offset)>) -> Offset {
+        let later = epochs.into_iter().filter(|(epoch, _)| self.epoch.is_some_and(|saved| epoch.0 > saved));
+        later.map(|(_, first)| *first).fold(Offset(self.start), Offset::min)
     }
 
     fn merge(&mut self, other: SavedPartition) {
-        (self.epoch, self.start) = (self.epoch, self.start).max((other.epoch, other.start));
+        (self.start, self.epoch) = (self.start, self.epoch).max((other.start, other.epoch));
         other.ancestors.into_iter().for_each(|ancestor| self.add(ancestor));
         self.ancestors.retain(|ancestor| ancestor.end > self.start);
         self.ancestors.sort_by_key(|ancestor| (ancestor.end, ancestor.topic_id));
@@ -227,14 +226,15 @@ impl Saved {
         self.partitions.get(&Id(id))?.get(&index.0)
     }
 
-    /// Returns a partition's log start; `None` if its topic is not saved.
-    pub fn start(&self, id: TopicId, index: PartitionIndex) -> Option<Offset> {
-        self.topic(id).map(|_| Offset(self.partition(id, index).map_or(0, |partition| partition.start)))
+    /// Returns where a partition with these `segments` begins; `None` if its topic is not saved.
+    pub fn start(&self, id: TopicId, index: PartitionIndex, segments: &[RemoteSegment]) -> Option<Offset> {
+        let epochs = segments.iter().flat_map(|segment| &segment.epochs);
+        self.topic(id).map(|_| self.partition(id, index).map_or(Offset::ZERO, |it| it.start_in(epochs)))
     }
 
     /// Merges in what is known of one partition. Returns whether that changed anything.
     pub fn merge_partition(&mut self, id: TopicId, index: PartitionIndex, other: SavedPartition) -> bool {
-        if other.start == 0 && other.ancestors.is_empty() && other.epoch <= Some(0) {
+        if other.start == 0 && other.ancestors.is_empty() {
             return false;
         }
         let known = self.partitions.entry(Id(id)).or_default().entry(index.0).or_default();
@@ -243,8 +243,8 @@ impl Saved {
         *known != before
     }
 
-    /// Keeps the later version of the topics and of each shard's offsets, and the start offset of each partition's
-    /// later leader. The result does not depend on the order.
+    /// Keeps the later version of the topics and of each shard's offsets, and each partition's higher start offset. The
+    /// result does not depend on the order.
     pub fn merge(&mut self, other: Saved) {
         self.time = self.time.max(other.time);
         self.sequence = self.sequence.max(other.sequence);

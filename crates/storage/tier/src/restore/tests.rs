@@ -221,23 +221,19 @@ fn stale_writers_and_other_clusters_change_nothing() {
 }
 
 #[test]
-fn the_start_of_the_latest_leader_counts_in_any_order() {
+fn the_highest_start_keeps_its_own_epoch_in_any_order() {
     let (id, index) = (partition(1).topic_id, PartitionIndex(0));
-    // Two saved starts, each with its epoch, and the start that counts.
-    let cases = [
-        ((Some(1), 100), (Some(2), 0), 0),
-        ((Some(2), 40), (Some(2), 50), 50),
-        ((None, 100), (Some(0), 40), 40),
-        ((None, 100), (None, 40), 100),
-    ];
-    for (one, other, expected) in cases {
-        for order in [[one, other], [other, one]] {
+    // A saved start with its epoch, and another that it beats.
+    let cases =
+        [((100, Some(1)), (40, Some(2))), ((100, None), (40, Some(2))), ((40, Some(2)), (40, Some(1)))];
+    for (winner, other) in cases {
+        for order in [[winner, other], [other, winner]] {
             let mut saved = Saved::default();
-            for (epoch, start) in order {
+            for (start, epoch) in order {
                 saved.merge_partition(id, index, SavedPartition { start, epoch, ancestors: Vec::new() });
             }
             let saved = Saved::decode("", &saved.encode()).unwrap();
-            assert_eq!(saved.partition(id, index).unwrap().start, expected, "{order:?}");
+            assert_eq!(saved.partition(id, index).map(|it| (it.start, it.epoch)), Some(winner), "{order:?}");
         }
     }
 }
@@ -254,9 +250,9 @@ fn a_saved_start_deletes_no_record_of_a_later_leader() {
         (&[(4, 0)], 0),
     ];
     for (epochs, expected) in cases {
-        let epochs = epochs.iter().map(|&(epoch, first)| (LeaderEpoch(epoch), Offset(first))).collect();
-        let log = crate::Lineage { epochs, start: Offset::ZERO, end: Offset(200) };
-        assert_eq!(saved.start_in(&log), Offset(expected), "{:?}", log.epochs);
+        let epochs: Vec<_> =
+            epochs.iter().map(|&(epoch, first)| (LeaderEpoch(epoch), Offset(first))).collect();
+        assert_eq!(saved.start_in(&epochs), Offset(expected), "{epochs:?}");
     }
 }
 

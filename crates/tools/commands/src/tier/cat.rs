@@ -11,7 +11,7 @@ use chronik_tier::RemoteSegment;
 use chronik_tier::bucket::{Bucket, Error, IndexKind, Listed};
 use chronik_tier::restore::choose_in;
 use chronik_tier::restore::{self, Saved, aborted_later};
-use chronik_types::{Offset, PartitionIndex, ProducerId, SortedMap, TopicId};
+use chronik_types::{Offset, ProducerId, SortedMap, TopicId};
 use futures_util::{StreamExt, stream};
 
 use super::source::Source;
@@ -74,10 +74,8 @@ impl Cat<'_> {
         let wanted = &self.arguments.partition;
         listed.retain(|one| wanted.is_empty() || wanted.contains(&one.partition.index.0));
         for listed in listed.chunk_by(|a, b| a.partition.index == b.partition.index) {
-            let index = listed[0].partition.index;
-            let start = saved.iter().filter_map(|saved| saved.start(id, index)).max().unwrap_or_default();
             if self.left > 0 {
-                self.partition(index, listed, self.arguments.from.map_or(start, Offset)).await?;
+                self.partition(id, listed, &saved).await?;
             }
         }
         Ok(())
@@ -105,7 +103,8 @@ impl Cat<'_> {
         Ok(found)
     }
 
-    async fn partition(&mut self, index: PartitionIndex, listed: &[Listed], from: Offset) -> Result<()> {
+    async fn partition(&mut self, id: TopicId, listed: &[Listed], saved: &[Saved]) -> Result<()> {
+        let index = listed[0].partition.index;
         let described = stream::iter(listed).map(|one| self.bucket.describe(one)).buffered(READS_MAX);
         let mut segments = Vec::new();
         for described in described.collect::<Vec<_>>().await {
@@ -118,6 +117,9 @@ impl Cat<'_> {
             }
         }
         let mut segments = choose_in(&self.bucket, &segments).await?;
+        let start =
+            saved.iter().filter_map(|saved| saved.start(id, index, &segments)).max().unwrap_or_default();
+        let from = self.arguments.from.map_or(start, Offset);
         segments.retain(|segment| segment.end > from);
         let aborted =
             if self.arguments.read_committed { self.aborted(&segments).await? } else { Aborted::new() };

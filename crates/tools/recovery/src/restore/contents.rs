@@ -278,8 +278,8 @@ impl SourceTopic {
                 parts.push((one.prefix.as_str().into(), take(one.topic_id.0), Offset(one.end)));
             }
             let id = PartitionId { topic: name.into(), topic_id: self.id, index };
-            let found =
-                Restorable::new((prefix, &id), &parts, saved.and_then(|saved| saved.start(self.id, index)));
+            let start = saved.and_then(|saved| saved.start(self.id, index, &parts[0].1));
+            let found = Restorable::new((prefix, &id), &parts, start);
             self.partitions.extend((found.end > Offset::ZERO).then_some((index.0, found)));
         }
     }
