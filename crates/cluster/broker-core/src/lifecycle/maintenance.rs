@@ -20,11 +20,12 @@ use chronik_runtime::blocking;
 use chronik_runtime::env::Urgency;
 use chronik_runtime::usage::{BlockedRetention, SetAsideUsage};
 use chronik_runtime::wait::Wait;
-use chronik_types::{ErrorCode, Millis};
+use chronik_types::{ErrorCode, Millis, Offset, SortedMap};
 
 use crate::lifecycle::Lifecycle;
 use crate::replicas::Replicas;
 use crate::replicas::offload::offload;
+use crate::replicas::replication::Key;
 
 /// The interval between attempts to open logs that failed on a full disk.
 const REOPEN_INTERVAL: Duration = Duration::from_secs(1);
@@ -126,12 +127,15 @@ fn retention(replicas: &Arc<Replicas>) {
     let mut blocked = BlockedRetention::new();
     let mut unchecked = Vec::new();
     let now = || replicas.cluster.clocks.expiry_time(&*replicas.cluster.env);
+    // A tiered log's start offset cannot be derived from its files, so it must be durable before a file is removed. On a
+    // node with an object store, any log may be tiered when it is next opened.
+    let durable_starts = replicas.remote.is_some().then(|| expire_durably(replicas, now()));
     replicas.partitions.visit(Work::Retention, now(), |partition| {
         if partition.dir().is_unusable() {
             return if partition.dir().is_offline() { Next::Idle } else { Next::Again };
         }
         let failed = |error: &LogError| partition.dir().failed(error);
-        let removed = remove_expired(replicas, partition, now()).inspect_err(failed);
+        let removed = remove_expired(replicas, partition, now(), durable_starts.as_ref()).inspect_err(failed);
         let next = note_blocked(partition, now(), &mut blocked).inspect_err(failed);
         let next = match offload(replicas, partition, now()).inspect_err(failed) {
             Ok(None) => next,
@@ -167,21 +171,47 @@ fn measure_set_aside(replicas: &Replicas) {
     *replicas.metrics.usage.set_aside.lock() = measured;
 }
 
-fn remove_expired(replicas: &Replicas, partition: &Arc<Partition>, now: Millis) -> Result<(), LogError> {
-    partition.expire(now)?;
-    let removable = partition.with_log(|log, _| Some((log.removable_below()?, log.start_offset())));
-    let Some((below, start)) = removable.flatten() else { return Ok(()) };
-    // A tiered log's start offset cannot be derived from its files, so remove no file until that offset is durable. On a
-    // node with an object store, any log may be tiered when it is next opened.
-    let may_be_tiered = replicas.remote.is_some();
-    if may_be_tiered {
-        persist_starts(std::slice::from_ref(partition));
-    }
-    partition.leave_journal(below);
-    let removal = partition.with_log(|log, _| {
-        let is_durable = start == log.start_offset() && !partition.dir().is_unusable();
-        if may_be_tiered && !is_durable { Ok(None) } else { log.remove_below_start() }
+/// Expires segments, and makes the start offsets of the logs with removable files durable, with one sync for each
+/// directory. Returns those offsets, and leaves the partitions marked for the rest of the round.
+fn expire_durably(replicas: &Replicas, now: Millis) -> SortedMap<Key, Offset> {
+    let mut starts = SortedMap::new();
+    let mut partitions = Vec::new();
+    replicas.partitions.visit(Work::Retention, now, |partition| {
+        if !partition.dir().is_unusable()
+            && partition.expire(now).inspect_err(|error| partition.dir().failed(error)).is_ok()
+            && let Some(Some(start)) =
+                partition.with_log(|log, _| log.removable_below().map(|_| log.start_offset()))
+        {
+            starts.insert((partition.topic_id, partition.name.partition), start);
+            partitions.push(Arc::clone(partition));
+        }
+        Next::Again
     });
+    partitions.retain(|partition| !partition.dir().is_unusable());
+    persist_starts(&partitions);
+    starts
+}
+
+/// With `durable_starts`, a log whose start offset is not the one listed there keeps its files until the next round.
+fn remove_expired(
+    replicas: &Replicas,
+    partition: &Arc<Partition>,
+    now: Millis,
+    durable_starts: Option<&SortedMap<Key, Offset>>,
+) -> Result<(), LogError> {
+    partition.expire(now)?;
+    let Some(below) = partition.with_log(|log, _| log.removable_below()).flatten() else { return Ok(()) };
+    partition.leave_journal(below);
+    let key = (partition.topic_id, partition.name.partition);
+    let removal = partition.with_log(|log, _| {
+        let is_durable = |starts: &SortedMap<_, _>| {
+            starts.get(&key) == Some(&log.start_offset()) && !partition.dir().is_unusable()
+        };
+        if durable_starts.is_none_or(is_durable) { log.remove_below_start() } else { Ok(None) }
+    });
+    if matches!(removal, Some(Ok(None))) {
+        partition.mark(Work::Retention);
+    }
     if let Some(job) = removal.transpose()?.flatten() {
         tracing::debug!(partition = %partition.name, segments = job.segments().len(), "retention removes segments");
         remove_later(&replicas.cluster.env, &replicas.cluster.tasks, partition, job);
