@@ -28,6 +28,7 @@ use chronik_types::{Name, SortedMap};
 
 use self::produce::Style;
 use crate::client::{Address, Lost, Session};
+use crate::invariants::tiered::History;
 use crate::network::{Host, Network};
 use crate::world::{CLIENTS, World};
 
@@ -50,6 +51,8 @@ pub struct Clients {
     pub has_keys: bool,
     /// Whether idempotent producers pipeline and reorder their batches as real clients do; see [`produce`].
     pub is_rude: bool,
+    /// The history of the run's tiered topics, if it has any.
+    pub tiered: Option<History>,
     /// The topic that producers write to.
     pub topic: Name,
     /// How the records of idempotent producers vary. With `None`, records have no key and share the same timestamp.
@@ -76,6 +79,7 @@ impl Clients {
             think_time: Duration::ZERO,
             has_keys: false,
             is_rude: false,
+            tiered: None,
             topic: produce::topic(),
             style: None,
             stop: Arc::default(),

@@ -23,6 +23,7 @@ use chronik_wire::messages::{CreateTopicsRequest, InitProducerIdRequest, Metadat
 use super::Clients;
 use super::records::{Oracle, Partition, RecordId};
 use crate::client::{Address, Lost, Session};
+use crate::invariants::tiered::Replica;
 use crate::network::Host;
 use crate::world::EPOCH_MS;
 
@@ -187,6 +188,21 @@ pub(super) async fn find_leader(
     Some((broker.node_id, Address { host: broker.host.clone(), port: u16::try_from(broker.port).ok()? }))
 }
 
+/// Whether a record is committed, and lies before the local files of `broker`. That broker may not recognize its retry.
+fn is_only_remote(clients: &Clients, partition: Partition, id: RecordId, broker: &Address) -> bool {
+    let Some(history) = &clients.tiered else { return false };
+    let values =
+        history.committed_values(&clients.topic).remove(&PartitionIndex(partition)).unwrap_or_default();
+    let Some((offset, _)) = values.iter().find(|(_, value)| RecordId::parse(value) == Some(id)) else {
+        return false;
+    };
+    history.replicas().iter().any(|Replica { node, view, .. }| {
+        (&view.name.topic, view.name.partition.0) == (&clients.topic, partition)
+            && *broker.host == *format!("n{node}")
+            && *offset < view.local_start.0
+    })
+}
+
 struct Producer {
     oracle: Oracle,
     partition: Partition,
@@ -304,7 +320,19 @@ impl Producer {
         from: &Address,
         sent: usize,
     ) -> Result<(), Lost> {
-        if self.answer(session, from, 0, || false).await? == ErrorCode::None {
+        let mut is_written = false;
+        let id = RecordId { producer: self.id as u64, number: self.unanswered[0].first };
+        let partition = self.partition;
+        let may_be_forgotten = || {
+            is_written = is_only_remote(clients, partition, id, from);
+            is_written
+        };
+        let code = self.answer(session, from, 0, may_be_forgotten).await?;
+        if is_written {
+            self.unanswered.pop_front();
+            return Err(Lost);
+        }
+        if code == ErrorCode::None {
             self.unanswered.pop_front();
             self.strays = clients.is_rude && self.former.is_some() && clients.world.chance(2);
             return if self.strays { Err(Lost) } else { Ok(()) };

@@ -70,7 +70,8 @@ pub fn run(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
     let history = History::new(&store, topics.iter().map(|it| (it.name, it.cleanup)).collect(), skews_ms);
     cluster.invariants.tiered = Some(history.clone());
     let clients = Clients::new(world, &cluster.network, cluster.plan.brokers(), cluster.plan.controllers());
-    let clients = clients.with_pauses(THINK_TIME).with_keys();
+    let mut clients = clients.with_pauses(THINK_TIME).with_keys();
+    clients.tiered = Some(history.clone());
     let oracles = topics.iter().map(|topic| (topic.name, Default::default())).collect();
     let mut run = Run { cluster, store, history, clients, topics, oracles, moves: Arc::default() };
     let found = run.phases();
