@@ -541,7 +541,7 @@ impl Operator {
 }
 
 /// Whether an object's deletion may have begun before the outage: a later upload has replaced it, or it is a segment
-/// that begins below its partition's start, or whose topic was deleted or no longer tiered.
+/// that has no manifest, begins below its partition's start, or whose topic was deleted or no longer tiered.
 fn is_spare(object: &Object, all: &[Object], starts: &[(String, i64)]) -> bool {
     fn place(object: &Object) -> Option<(&str, i64)> {
         let (folder, name) = object.key.rsplit_once('/')?;
@@ -562,8 +562,10 @@ fn is_spare(object: &Object, all: &[Object], starts: &[(String, i64)]) -> bool {
             && Path::new(&other.key).file_stem() != Path::new(&object.key).file_stem()
             && place(other).is_some_and(|(its_folder, its_base)| its_folder == folder && its_base <= base)
     };
+    let manifest = Path::new(&object.key).with_extension("rsm-manifest");
     starts.iter().find(|(end, _)| folder.ends_with(end)).is_none_or(|(_, start)| base < *start)
         || all.iter().any(replaces)
+        || all.iter().all(|other| Path::new(&other.key) != manifest)
 }
 
 fn with_id(topics: &[Topic], id: TopicId) -> Option<&Topic> {
