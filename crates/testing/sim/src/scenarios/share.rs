@@ -9,7 +9,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use chronik_types::SortedMap;
+use chronik_metadata::cluster::UNAVAILABLE_DIRECTORY;
+use chronik_types::{SortedMap, uuid_to_text};
 
 use super::cluster::{SETTLE_MAX, TRANSACTIONS_END_MAX, is_settled};
 use super::groups::OFFSETS_TOPIC;
@@ -99,6 +100,9 @@ fn draw(world: &World, obstacle: Obstacle) -> Plan {
     ] {
         plan.common.insert(key.to_owned(), value.to_string());
     }
+    // A power failure can take the new, empty log of a replica that a full disk has withdrawn. No disk is ever missing
+    // here, so give the answer that the broker would ask of the operator.
+    plan.common.insert("chronik.log.dirs.lost".to_owned(), uuid_to_text(UNAVAILABLE_DIRECTORY));
     let creates = obstacle == Obstacle::CreatedOnDemand;
     plan.common.insert("errors.deadletterqueue.auto.create.topics.enable".to_owned(), creates.to_string());
     plan
@@ -142,11 +146,13 @@ impl Work {
         self.producers.stop();
         cluster.expect_within(SETTLE_MAX, "settled", is_settled)?;
         self.finish(cluster, SETTLE_MAX, "producers have finished")?;
-        let logs = self.read(cluster, TOPIC, PARTITIONS, self.is_compacted)?;
+        self.read(cluster, TOPIC, PARTITIONS, self.is_compacted)?;
         for group in self.groups.clone() {
             self.producers.run("c2", |here| async move { here.await_no_lag(&group, PARTITIONS).await });
         }
         self.finish(cluster, DRAIN_MAX, "the groups are without lag")?;
+        // Read again, since a batch that its producer gave up on may have been committed after the first read.
+        let logs = self.read(cluster, TOPIC, PARTITIONS, self.is_compacted)?;
         // Records are finished only when their dead letters are durable, so no more waiting is needed.
         let letters = self.dead_letters(cluster)?;
         self.consumers.stop();
