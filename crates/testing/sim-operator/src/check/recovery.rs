@@ -18,6 +18,7 @@ use chronik_types::{NodeId, SortedMap, SortedSet, TopicId};
 
 use super::disaster::Uploaded;
 use super::tables::Tables;
+use crate::draw::DEAD_LETTERS;
 use crate::excuses::{ALL, CATALOG, Excuse, OFFSETS, SCHEMAS, SHARE_STATE, TABLES, TRANSACTIONS};
 use crate::ledger::{Ending, Ledger, Sent};
 use crate::load::tables::Seen;
@@ -143,6 +144,11 @@ impl Operator {
             Ok(())
         })?;
         self.stop_former_mirrors()?;
+        if !self.standbys.is_empty() {
+            // The backup may be from before a cut-over, when the mirror could not copy this setting.
+            _ = self
+                .order(&format!("topic alter {DEAD_LETTERS} --set errors.deadletterqueue.group.enable=true"));
+        }
         let served = self.check_unconfirmed(&objects)?;
         self.check_others_stay(&held, &served, lost.is_some())?;
         self.check_positions(&positions, "deleted unasked", "")?;
