@@ -68,6 +68,8 @@ pub(super) struct Submitted {
     pub(super) decide_by: Option<Duration>,
     /// Whether `decide_by` has been extended once, because the command came to need further handovers while it waited.
     pub(super) is_prolonged: bool,
+    /// For steps of the balancer that have waited for a handover: the epochs of the brokers that were active before.
+    pub(super) planned_with: Option<Vec<BrokerEpoch>>,
 }
 
 /// The commands that have not been fully decided yet.

@@ -455,6 +455,7 @@ impl<A: Ask> Answer<A> {
                 pending,
                 decide_by: None,
                 is_prolonged: false,
+                planned_with: None,
             },
             asked,
         )

@@ -49,8 +49,6 @@ struct Deferred {
     missing: SortedSet<Handover>,
     /// The monotonic time at which the leaders are to start the handovers.
     start: Duration,
-    /// The brokers that were active when the command was deferred.
-    active: Vec<NodeId>,
 }
 
 /// The planned changes of leader.
@@ -73,8 +71,14 @@ impl Handovers {
 }
 
 impl ActiveController {
-    fn active_brokers(&self) -> Vec<NodeId> {
-        self.state().brokers().filter(|broker| broker.is_active()).map(|broker| broker.id).collect()
+    fn active_brokers(&self) -> Vec<BrokerEpoch> {
+        self.state().brokers().filter(|broker| broker.is_active()).map(|broker| broker.epoch).collect()
+    }
+
+    /// Whether a broker has left, returned or restarted while the balancer's steps waited. The balancer starts no move
+    /// just after that, so the steps are refused, and it plans again.
+    fn is_overtaken(&self, submitted: &Submitted) -> bool {
+        submitted.planned_with.as_ref().is_some_and(|active| *active != self.active_brokers())
     }
 
     /// Returns the handovers that `command` needs and that are not ready, and how long they may take.
@@ -125,6 +129,10 @@ impl Quorum {
         controlling: &mut ActiveController,
         mut submitted: Submitted,
     ) -> Option<Submitted> {
+        if controlling.is_overtaken(&submitted) {
+            submitted.pending.refuse(ErrorCode::OperationNotAttempted);
+            return None;
+        }
         let now = self.env.elapsed();
         if submitted.decide_by.is_some_and(|deadline| now >= deadline) {
             return Some(submitted);
@@ -141,8 +149,10 @@ impl Quorum {
         let last_told = leaders.map(|leader| leader.next_heartbeat).max();
         let latest = submitted.decide_by.map(|deadline| deadline.saturating_sub(DRAIN_MAX));
         let start = last_told.min(latest).unwrap_or(now);
-        let active = controlling.active_brokers();
-        controlling.handovers.deferred.push(Deferred { submitted, missing, start, active });
+        if matches!(submitted.command, Command::Balance(_)) {
+            submitted.planned_with = Some(controlling.active_brokers());
+        }
+        controlling.handovers.deferred.push(Deferred { submitted, missing, start });
         None
     }
 
@@ -151,12 +161,7 @@ impl Quorum {
         let now = self.env.elapsed();
         let Some(controlling) = &mut state.controlling else { return };
         let mut deferred = std::mem::take(&mut controlling.handovers.deferred);
-        // The balancer starts no move just after a broker has left or returned. Refuse its deferred steps in that case,
-        // so that it plans again.
-        let is_overtaken = |it: &mut Deferred| {
-            matches!(it.submitted.command, Command::Balance(_)) && it.active != controlling.active_brokers()
-        };
-        for overtaken in deferred.extract_if(.., is_overtaken) {
+        for overtaken in deferred.extract_if(.., |it| controlling.is_overtaken(&it.submitted)) {
             overtaken.submitted.pending.refuse(ErrorCode::OperationNotAttempted);
         }
         let leads = |(leader, key): &Handover| {
