@@ -542,7 +542,9 @@ impl Operator {
         if let Some(dependent) = &dependent {
             let ids = self.site.wipe(node, first);
             self.forget_holder(node);
-            if !dependent.is_empty() {
+            if dependent.is_empty() {
+                self.round.replaced_dirs.entry(node).or_default().extend(ids);
+            } else {
                 self.lost_dirs.entry(node).or_default().extend(ids);
                 self.round.gives_up_replicas = true;
             }

@@ -131,6 +131,8 @@ pub(crate) struct Round {
     /// Whether a fault may have discarded writes that were not synced.
     pub(crate) loses_unsynced: bool,
     pub(crate) faulty_disks: SortedSet<NodeId>,
+    /// For each node, the ids of its replaced log directories whose partitions all had a leader elsewhere at the time.
+    pub(crate) replaced_dirs: SortedMap<NodeId, Vec<String>>,
     /// Whether ACLs or quotas may keep [`User::App`] from working.
     pub(crate) restricts_app: bool,
     /// Whether a broker or a disk was given up, so that a partition may need an unclean election.

@@ -156,8 +156,17 @@ impl Operator {
         Ok(overrides)
     }
 
-    /// Restarts the brokers that have a failed directory or log after a disk fault.
+    /// Restarts the brokers that have a failed directory or log after a disk fault. Declares a replaced directory lost
+    /// if a partition waits for it, as one does whose other replica has failed since.
     fn restart_for_disks(&mut self) -> Result<()> {
+        for (node, ids) in self.round.replaced_dirs.clone() {
+            let waits = |it: &chronik_admin::Partition| it.leader.is_none() && it.offline.contains(&node.0);
+            if self.client.all_topics().is_ok_and(|all| all.iter().flat_map(|it| &it.partitions).any(waits)) {
+                self.round.replaced_dirs.remove(&node);
+                self.lost_dirs.entry(node).or_default().extend(ids);
+                self.act(&format!("node {node} restart"))?;
+            }
+        }
         for node in self.round.faulty_disks.clone() {
             let storage = self.client.brokers().and_then(|_| self.client.storage(Some(node)));
             if storage.is_ok_and(|it| !it.unserved.is_empty() || it.dirs.iter().any(|dir| dir.is_offline)) {
