@@ -165,7 +165,7 @@ impl Quorum {
             return;
         }
         self.step(state, Event::LogStartMoved { start: oldest.offset });
-        let removal = state.log.remove_below_start();
+        let removal = state.log.remove_below(state.log.start_offset());
         // Removing segments may roll the log, and the rolled segment stays open until the next sync. Request one.
         state.dirty |= state.log.needs_sync();
         match removal {

@@ -174,25 +174,24 @@ fn measure_set_aside(replicas: &Replicas) {
 /// Expires segments, and makes the start offsets of the logs with removable files durable, with one sync for each
 /// directory. Returns those offsets, and leaves the partitions marked for the rest of the round.
 fn expire_durably(replicas: &Replicas, now: Millis) -> SortedMap<Key, Offset> {
-    let mut starts = SortedMap::new();
-    let mut partitions = Vec::new();
+    let mut raised = Vec::new();
     replicas.partitions.visit(Work::Retention, now, |partition| {
         if !partition.dir().is_unusable()
             && partition.expire(now).inspect_err(|error| partition.dir().failed(error)).is_ok()
             && let Some(Some(start)) =
                 partition.with_log(|log, _| log.removable_below().map(|_| log.start_offset()))
         {
-            starts.insert((partition.topic_id, partition.name.partition), start);
-            partitions.push(Arc::clone(partition));
+            raised.push((Arc::clone(partition), start));
         }
         Next::Again
     });
-    partitions.retain(|partition| !partition.dir().is_unusable());
+    let (partitions, starts): (Vec<_>, Vec<_>) =
+        raised.into_iter().filter(|(partition, _)| !partition.dir().is_unusable()).unzip();
     persist_starts(&partitions);
-    starts
+    partitions.iter().map(|partition| (partition.topic_id, partition.name.partition)).zip(starts).collect()
 }
 
-/// With `durable_starts`, a log whose start offset is not the one listed there keeps its files until the next round.
+/// With `durable_starts`, only the files below the offset listed there are removed. The others wait for the next round.
 fn remove_expired(
     replicas: &Replicas,
     partition: &Arc<Partition>,
@@ -203,13 +202,14 @@ fn remove_expired(
     let Some(below) = partition.with_log(|log, _| log.removable_below()).flatten() else { return Ok(()) };
     partition.leave_journal(below);
     let key = (partition.topic_id, partition.name.partition);
-    let removal = partition.with_log(|log, _| {
-        let is_durable = |starts: &SortedMap<_, _>| {
-            starts.get(&key) == Some(&log.start_offset()) && !partition.dir().is_unusable()
-        };
-        if durable_starts.is_none_or(is_durable) { log.remove_below_start() } else { Ok(None) }
-    });
-    if matches!(removal, Some(Ok(None))) {
+    let limit = match durable_starts {
+        Some(starts) => {
+            starts.get(&key).copied().filter(|_| !partition.dir().is_unusable()).unwrap_or_default()
+        }
+        None => Offset(i64::MAX),
+    };
+    let removal = partition.with_log(|log, _| log.remove_below(limit));
+    if partition.with_log(|log, _| log.removable_below()).flatten().is_some() {
         partition.mark(Work::Retention);
     }
     if let Some(job) = removal.transpose()?.flatten() {

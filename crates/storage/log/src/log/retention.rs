@@ -217,7 +217,7 @@ impl Log {
         };
         let count = self.segments_beyond(now, limits, bound)?;
         let end = self.segments.get(count).map_or(self.end, Segment::base);
-        Ok((count > self.segments_below_start()).then_some(self.start..end))
+        Ok((count > self.segments_below(self.start)).then_some(self.start..end))
     }
 
     /// Raises the log start offset to `end`, the end of a range from [`Log::expired`]. An expired active segment is
@@ -233,29 +233,30 @@ impl Log {
         Ok(())
     }
 
-    /// Returns one more than the base offset of the last segment that [`Log::remove_below_start`] would remove, or
-    /// `None` if it would remove none. This is the bound for releasing those segments from the journal.
+    /// Returns one more than the base offset of the last segment that lies entirely below the log start offset, or
+    /// `None` if there is none. This is the bound for releasing those segments from the journal.
     pub fn removable_below(&self) -> Option<Offset> {
-        self.segments[..self.segments_below_start()].last().map(|segment| segment.base().next())
+        self.segments[..self.segments_below(self.start)].last().map(|segment| segment.base().next())
     }
 
-    /// Removes the segments that lie entirely below the log start offset. That needs no permit, since their records are
-    /// deleted already. Returns `None` if there are none.
+    /// Removes the segments that lie entirely below both `offset` and the log start offset. That needs no permit, since
+    /// their records are deleted already. Returns `None` if there are none.
     ///
     /// # Errors
     /// The log is poisoned, or a segment cannot be released from the journal or renamed.
-    pub fn remove_below_start(&mut self) -> Result<Option<RemovalJob>, LogError> {
+    pub fn remove_below(&mut self, offset: Offset) -> Result<Option<RemovalJob>, LogError> {
         self.refuse_if_poisoned()?;
-        let Some(below) = self.removable_below() else { return Ok(None) };
-        self.leave_journal_below(below)?;
+        let count = self.segments_below(offset.min(self.start));
+        let Some(last) = self.segments[..count].last() else { return Ok(None) };
+        self.leave_journal_below(last.base().next())?;
         let mut job = RemovalJob::new(self.files.disk(), &self.dir);
         // Files renamed before an error are deleted when the log is next opened.
-        (0..self.segments_below_start()).try_for_each(|_| self.mark_first_deleted(&mut job))?;
+        (0..count).try_for_each(|_| self.mark_first_deleted(&mut job))?;
         Ok(Some(job))
     }
 
-    fn segments_below_start(&self) -> usize {
-        self.segments.partition_point(|segment| segment.base() <= self.start).saturating_sub(1)
+    fn segments_below(&self, offset: Offset) -> usize {
+        self.segments.partition_point(|segment| segment.base() <= offset).saturating_sub(1)
     }
 
     /// Rolls if the `count` expired segments include the active one. Returns how many can be deleted now: a roll needs
@@ -332,7 +333,7 @@ impl Log {
     }
 
     /// Raises the log start offset to `to` (for DeleteRecords, or to follow the leader's); a lower `to` changes
-    /// nothing. Records below it can no longer be read, and [`Log::remove_below_start`] removes their segments. The change
+    /// nothing. Records below it can no longer be read, and [`Log::remove_below`] removes their segments. The change
     /// is durable once the caller has checkpointed the start offsets ([`crate::LogDir::write_checkpoint`]).
     ///
     /// `to` is capped at the log end offset. On a leader, the caller must check it against the high watermark. Returns

@@ -450,6 +450,20 @@ fn deleted_records_are_gone_and_their_segments_follow() {
 }
 
 #[test]
+fn segments_are_removed_only_below_both_the_start_and_the_given_offset() {
+    let (_, mut log) = new();
+    for _ in 0..10 {
+        append(&mut log, 1, 5);
+    }
+    let all = bases(&log);
+    log.delete_records(Offset(7), &Permit::for_own_log());
+    assert!(log.remove_below(Offset(all[1] - 1)).unwrap().is_none());
+    assert_eq!(log.remove_below(Offset(all[1])).unwrap().unwrap().segments().len(), 1);
+    log.remove_below(Offset(10)).unwrap().unwrap().run().unwrap();
+    assert_eq!(bases(&log)[0], 6);
+}
+
+#[test]
 fn offsets_are_found_by_time() {
     let (disk, mut log) = new();
     for n in 0..20 {

@@ -34,6 +34,6 @@ impl Retention for Log {
         if !self.is_tiered() {
             self.expire_local(now, high_watermark)?;
         }
-        self.remove_below_start()
+        self.remove_below(self.start_offset())
     }
 }
