@@ -5,6 +5,7 @@
 //! no leader meanwhile, so nothing is uploaded or appended.
 
 use std::convert::Infallible;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use chronik_broker_core::supervisor::{Context, Problem};
@@ -114,7 +115,7 @@ impl Tiering {
         let saved_start =
             partition.with_log(|log, _| saved.map_or(Offset::ZERO, |it| it.start_in(log.epochs())));
         let start = local.start.max(saved_start.ok_or(Failure::Stale)?);
-        self.update_catalog(survey, &id, start).await?;
+        let start = self.update_catalog(survey, &id, local.start..=start, saved).await?;
 
         let finished = |all: &Segments| {
             all.finished().filter(|one| one.end > start).map(|one| (**one).clone()).collect()
@@ -175,12 +176,14 @@ impl Tiering {
     }
 
     /// Adds the bucket's unknown segments to the catalog, and removes those whose objects are gone. Deletes no object.
+    /// Returns the log start offset: the highest of `starts` that the bucket's records of later epochs allow.
     async fn update_catalog(
         &self,
         survey: &mut Survey<'_>,
         id: &PartitionId,
-        start: Offset,
-    ) -> Result<(), Failure> {
+        starts: RangeInclusive<Offset>,
+        saved: Option<&SavedPartition>,
+    ) -> Result<Offset, Failure> {
         self.catch_up(id, self.env().elapsed()).await?;
         // Treat an upload that the catalog lists as only started as unknown, so that it is added again as finished.
         let settled = |all: &Segments| {
@@ -188,7 +191,10 @@ impl Tiering {
             all.finished().chain(deleting).map(|one| (**one).clone()).collect()
         };
         let known: Vec<_> = self.remote.with(id.topic_id, id.index, settled).ok_or(Failure::Stale)?;
-        let InBucket { unknown, gone: unlisted } = survey.compare(id, &known, start).await?;
+        let InBucket { unknown, gone: unlisted } = survey.compare(id, &known, *starts.end()).await?;
+        let epochs = known.iter().chain(&unknown).flat_map(|segment| &segment.epochs);
+        let start =
+            saved.map_or(Offset::ZERO, |it| it.start_in(epochs)).clamp(*starts.start(), *starts.end());
         let mut removals = Vec::new();
         for segment in known.iter().filter(|one| one.state == SegmentState::CopyFinished && one.end > start) {
             // Look an unlisted segment up directly, since a Kafka storage plugin may have put it under another prefix.
@@ -202,7 +208,7 @@ impl Tiering {
         for pairs in records.chunks(RECORDS_MAX / 2) {
             self.write(&pairs.concat()).await?;
         }
-        Ok(())
+        Ok(start)
     }
 }
 
