@@ -133,6 +133,8 @@ impl Operator {
         }
         self.site.note("the quorum is recovered");
         self.site.recover_quorum(self.wire.env.now())?;
+        // A deletion that a node sent before it was killed may still reach the store.
+        self.client.sleep(Duration::from_secs(3));
         let all = self.objects()?;
         let objects = all.iter().filter(|it| !is_spare(it, &all, &starts)).map(|it| it.key.clone()).collect();
         for node in self.stopped.clone() {
