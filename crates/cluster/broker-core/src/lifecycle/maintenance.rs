@@ -203,9 +203,8 @@ fn remove_expired(
     partition.leave_journal(below);
     let key = (partition.topic_id, partition.name.partition);
     let limit = match durable_starts {
-        Some(starts) => {
-            starts.get(&key).copied().filter(|_| !partition.dir().is_unusable()).unwrap_or_default()
-        }
+        Some(_) if partition.dir().is_unusable() => Offset::ZERO,
+        Some(starts) => starts.get(&key).copied().unwrap_or_default(),
         None => Offset(i64::MAX),
     };
     let removal = partition.with_log(|log, _| log.remove_below(limit));

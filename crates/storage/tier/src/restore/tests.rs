@@ -222,7 +222,8 @@ fn stale_writers_and_other_clusters_change_nothing() {
 
 #[test]
 fn the_highest_start_keeps_its_own_epoch_in_any_order() {
-    let (id, index) = (partition(1).topic_id, PartitionIndex(0));
+    let id = partition(1).topic_id;
+    let index = PartitionIndex(0);
     // A saved start with its epoch, and another that it beats.
     let cases =
         [((100, Some(1)), (40, Some(2))), ((100, None), (40, Some(2))), ((40, Some(2)), (40, Some(1)))];
