@@ -50,7 +50,7 @@ fn append_and_trim(log: &mut Log, batch: &mut Validated) {
     if appended.rolled {
         let end = log.end_offset();
         log.delete_records(end, &Permit::for_own_log());
-        if let Some(job) = log.remove_below_start().expect("files are there") {
+        if let Some(job) = log.remove_below(log.start_offset()).expect("files are there") {
             job.run().expect("files are there");
         }
         log.sync().expect("the disk works");
