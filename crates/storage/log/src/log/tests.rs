@@ -452,15 +452,15 @@ fn deleted_records_are_gone_and_their_segments_follow() {
 #[test]
 fn segments_are_removed_only_below_both_the_start_and_the_given_offset() {
     let (_, mut log) = new();
-    for _ in 0..10 {
+    for _ in 0..20 {
         append(&mut log, 1, 5);
     }
-    let all = bases(&log);
-    log.delete_records(Offset(7), &Permit::for_own_log());
-    assert!(log.remove_below(Offset(all[1] - 1)).unwrap().is_none());
-    assert_eq!(log.remove_below(Offset(all[1])).unwrap().unwrap().segments().len(), 1);
-    log.remove_below(Offset(10)).unwrap().unwrap().run().unwrap();
-    assert_eq!(bases(&log)[0], 6);
+    assert_eq!(bases(&log), [0, 6, 12, 18]);
+    log.delete_records(Offset(13), &Permit::for_own_log());
+    assert!(log.remove_below(Offset(5)).unwrap().is_none());
+    assert_eq!(log.remove_below(Offset(6)).unwrap().unwrap().segments().len(), 1);
+    log.remove_below(Offset(20)).unwrap().unwrap().run().unwrap();
+    assert_eq!(bases(&log), [12, 18]);
 }
 
 #[test]
