@@ -8,7 +8,7 @@ use chronik_types::{ErrorCode, SortedMap, SortedSet};
 
 use crate::draw::{DEAD_LETTER_SETTINGS, DEAD_LETTERS, FEATURES, QUEUE_SETTINGS};
 use crate::excuses::{CATALOG, Excuse, SCHEMAS};
-use crate::ledger::{Failure, Status};
+use crate::ledger::{Failure, Sent, Status};
 use crate::operator::{BOUND, Operator};
 use crate::requests::moving;
 use crate::settings::{Level, Overrides, TARGET, TIERING};
@@ -220,6 +220,7 @@ impl Operator {
                 let topic = open["topic"].as_str().unwrap_or_default();
                 if open["hanging"] == true && is_torn(self, topic) {
                     let [partition, offset] = [&open["partition"], &open["startOffset"]];
+                    self.excuse_forced_abort(topic, (partition.as_i64(), offset.as_i64()));
                     self.act(&format!(
                         "chronik transaction abort --partition={topic}-{partition} --start-offset {offset} --force"
                     ))?;
@@ -227,5 +228,19 @@ impl Operator {
             }
         }
         Ok(())
+    }
+
+    /// Excuses the loss of a transaction's records in one partition. The operator aborts it there, from this partition
+    /// and offset on, although it may have been committed.
+    fn excuse_forced_abort(&mut self, topic: &str, (partition, start): (Option<i64>, Option<i64>)) {
+        let records = &mut self.ledger.lock().records;
+        let is_here = |sent: &Sent| sent.topic == topic && partition == Some(sent.partition.into());
+        let first = records.iter().filter(|sent| is_here(sent) && sent.offset == start);
+        let aborted: SortedSet<_> = first.filter_map(|sent| sent.transaction).collect();
+        for sent in records.iter_mut() {
+            if is_here(sent) && sent.transaction.is_some_and(|it| aborted.contains(&it)) {
+                self.excuses.name(Excuse::Lose, sent, "transaction abort --force");
+            }
+        }
     }
 }

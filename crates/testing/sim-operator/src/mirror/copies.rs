@@ -59,7 +59,7 @@ impl Operator {
                 bail!("left behind: {} has no copy of {topic}: {}", copy.name, described["problems"]);
             }
             if let Some(row) = rows("partitions").find(|row| row["failure"].is_string()) {
-                home.remedy_copy(copy, row, is_failback)?;
+                home.remedy_copy(copy, row, is_failback, home.now() > since + BOUND / 2)?;
                 bail!("copy fails: {row}");
             }
             let is_current = |row: &&Value| {
@@ -73,8 +73,9 @@ impl Operator {
     }
 
     /// Applies the remedy of a failed partition. A remedy that gives up records is acceptable only if the source may
-    /// have removed some.
-    fn remedy_copy(&self, copy: &mut Operator, row: &Value, is_failback: bool) -> Result<()> {
+    /// have removed some. Gaps are accepted only once it `is_late`, since a new copy that takes longer than
+    /// `delete.retention.ms` fails again each time.
+    fn remedy_copy(&self, copy: &mut Operator, row: &Value, is_failback: bool, is_late: bool) -> Result<()> {
         let topic = text(&row["topic"]);
         if let Some((recall, recover)) = text(&row["remedy"]).replace("chronik ", "").split_once(" && ") {
             return [recall, &format!("{recover} --yes"), &format!("{recall} --cancel")]
@@ -93,6 +94,7 @@ impl Operator {
             return Err(for_good(anyhow::anyhow!("copy fails: its source has removed nothing: {row}")));
         }
         let remedy = match text(&row["remedy"]).strip_prefix("chronik ") {
+            Some(remedy) if is_late => format!("{remedy} --yes"),
             Some(remedy) => format!("{} --yes", remedy.replace("--accept-gaps", "--anew")),
             // The registry's topic cannot be deleted.
             None if topic == SCHEMAS => format!("mirror stop {} --topic {topic} --yes", self.name),
