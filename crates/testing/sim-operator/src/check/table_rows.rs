@@ -401,7 +401,9 @@ impl<'a> Judge<'a> {
             .rows
             .iter()
             .filter(|row| row.partition == due.partition && (due.offset..gap.first).contains(&row.offset));
-        self.ledger.records.iter().any(is_lost)
+        // The ledger does not know the offset of every lost record.
+        let is_taken = between.clone().any(|row| row.offset == due.offset);
+        (is_taken || self.ledger.records.iter().any(is_lost))
             && !between.any(|row| self.committed.iter().any(|one| one.is(row)))
     }
 
