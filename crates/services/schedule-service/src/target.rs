@@ -154,11 +154,15 @@ impl Sender {
         outcomes
     }
 
-    /// Whether `target` is the topic that the round was made for, or a mirror's copy of that topic under another id.
+    /// Whether the round goes on at `target`: the topic that it was made for, a mirror's copy of that topic under another
+    /// id, or any topic with as many partitions. That may be the same topic undeleted, which recognizes the batches that
+    /// it already has.
     fn continues(&self, name: &str, target: Target, round: Round) -> bool {
         let is_copy =
             || self.cluster.image().state.mirrored(name).is_some_and(|of| of.source_id == round.target);
-        target.id == round.target || target.partitions >= round.partitions && is_copy()
+        target.id == round.target
+            || target.partitions == round.partitions
+            || target.partitions > round.partitions && is_copy()
     }
 
     fn target(&self) -> Result<(Name, Target), String> {
