@@ -124,26 +124,27 @@ impl Sender {
         let began = env.elapsed();
         let mut outcomes = SortedMap::new();
         let mut backoff = Backoff::from_millis(10, 1000);
+        // Whether the image is known to be as new as the one that the round was made with. The former leader may have
+        // known of a newer topic than this broker does.
+        let mut is_current = false;
         loop {
             let problem = match self.target() {
-                Ok((name, target)) if self.continues(&name, target, round) => {
+                Ok((name, target))
+                    if target.id == round.target || is_current && self.continues(&name, target, round) =>
+                {
                     let Err(error) = self.attempt(&outbox, round, target, &mut outcomes).await else { break };
                     format!(
                         "the target {name} takes no records ({error}); see `chronik topic describe {name}`"
                     )
                 }
-                // Check with the controller before giving the round up: the former leader may have known of a newer
-                // topic than this broker does.
-                Ok(_) => match self.cluster.current_image().await {
-                    Ok(_)
-                        if self
-                            .target()
-                            .is_ok_and(|(name, target)| !self.continues(&name, target, round)) =>
-                    {
-                        break;
+                Ok(_) if is_current => break,
+                Ok(_) => {
+                    is_current = self.cluster.current_image().await.is_ok();
+                    if is_current {
+                        continue;
                     }
-                    _ => "the controller does not answer; see `chronik cluster status`".to_owned(),
-                },
+                    "the controller does not answer; see `chronik cluster status`".to_owned()
+                }
                 Err(problem) => problem,
             };
             if env.elapsed().saturating_sub(began) >= ATTEMPT_TIMEOUT {
@@ -154,15 +155,12 @@ impl Sender {
         outcomes
     }
 
-    /// Whether the round goes on at `target`: the topic that it was made for, a mirror's copy of that topic under another
-    /// id, or any topic with as many partitions. That may be the same topic undeleted, which recognizes the batches that
-    /// it already has.
+    /// Whether a round goes on at a `target` with another id: a mirror's copy of the round's topic, or any topic with as
+    /// many partitions. That may be the same topic undeleted, which recognizes the batches that it already has.
     fn continues(&self, name: &str, target: Target, round: Round) -> bool {
         let is_copy =
             || self.cluster.image().state.mirrored(name).is_some_and(|of| of.source_id == round.target);
-        target.id == round.target
-            || target.partitions == round.partitions
-            || target.partitions > round.partitions && is_copy()
+        target.partitions == round.partitions || target.partitions > round.partitions && is_copy()
     }
 
     fn target(&self) -> Result<(Name, Target), String> {
