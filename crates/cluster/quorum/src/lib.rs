@@ -180,6 +180,8 @@ struct MemberState {
 pub struct Leadership {
     /// The leader, if known.
     pub leader: Option<NodeId>,
+    /// The epoch of that leader.
+    pub epoch: LeaderEpoch,
     /// The leader's address on the controller listener.
     pub address: Option<chronik_raft::Address>,
     /// Whether this node is the active controller.
@@ -319,6 +321,7 @@ impl Quorum {
         let is_foreign = address.take_if(|at| self.contacts.has_other_history(at)).is_some();
         Leadership {
             leader: if is_foreign { None } else { state.raft.leader() },
+            epoch: state.raft.epoch(),
             address,
             is_controlling: state.controlling.is_some(),
         }

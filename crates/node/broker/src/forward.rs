@@ -133,7 +133,8 @@ async fn forward(context: &RequestContext, frame: Bytes) -> Reply {
                     Refusal::new(ErrorCode::UnsupportedVersion, message).into(),
                 ));
             }
-            let envelope = context.envelope(frame.clone());
+            let envelope =
+                EnvelopeRequest { controller_epoch: leadership.epoch, ..context.envelope(frame.clone()) };
             if is_too_large(context, &envelope) {
                 return Reply::Close(
                     "with its envelope, the request exceeds socket.request.max.bytes".into(),

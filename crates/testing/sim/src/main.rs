@@ -79,6 +79,7 @@ const SCENARIOS: &[(&str, Scenario, u64, Exercised)] = &[
     ("stale-journal", scenarios::races::power_loss_after_truncation, 1, |_| true),
     ("lost-shrink", scenarios::races::unconfirmed_isr_shrink, 1, |_| true),
     ("late-failback", scenarios::races::failback_at_lagging_leader, 0, |_| true),
+    ("late-request", scenarios::races::request_for_replaced_controller, 2, |_| true),
     ("balance", scenarios::balance::run, 11, |_| true),
     ("tiered", scenarios::tiered::run, 6, |_| true),
     ("restore", scenarios::tiered::restore::run, 1, |sum| sum.records > 100),

@@ -4,12 +4,15 @@
 //! header. A node that is not the active controller, or loses leadership before the commit, fails the whole envelope
 //! with NOT_CONTROLLER, and the broker retries with the new one. An API that cannot be forwarded gets INVALID_REQUEST.
 //!
+//! An envelope that names a controller epoch gets NOT_CONTROLLER in any other. The broker resends a request to the next
+//! controller, and its first copy may arrive after the client has gone on: a late deletion would hit a new topic.
+//!
 //! On a broker's listener an envelope holds the Produce request of an HTTP client.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_types::ErrorCode;
+use chronik_types::{ErrorCode, LeaderEpoch};
 use chronik_wire::{Listener, RequestHeader, decode_request, encode_response};
 
 use crate::context::RequestContext;
@@ -25,7 +28,7 @@ fn start(broker: &RequestContext, envelope: Request) -> Started {
         if broker.client.peer.listener == Listener::Broker {
             produce(broker, client, data)
         } else {
-            Ok(parked(async move { response(control(client, data).await) }))
+            Ok(parked(async move { response(control(client, envelope.controller_epoch, data).await) }))
         }
     });
     started.unwrap_or_else(|code| response(Err(code)).into())
@@ -65,13 +68,14 @@ fn enclose(started: Started, context: RequestContext) -> Started {
     }
 }
 
-async fn control(client: RequestContext, data: Bytes) -> Result<Bytes, ErrorCode> {
+async fn control(client: RequestContext, epoch: LeaderEpoch, data: Bytes) -> Result<Bytes, ErrorCode> {
     let (header, body) = RequestHeader::parse(data).map_err(|_| ErrorCode::InvalidRequest)?;
     if !forward::can_be_forwarded(header.api) {
         return Err(ErrorCode::InvalidRequest);
     }
     let request = decode_request(&header, body).map_err(|_| ErrorCode::InvalidRequest)?;
-    if !client.cluster().quorum.is_controlling() {
+    let leadership = client.cluster().quorum.leadership();
+    if !leadership.is_controlling || ![LeaderEpoch::NONE, leadership.epoch].contains(&epoch) {
         return Err(ErrorCode::NotController);
     }
     let context = RequestContext { header, throttle: Arc::default(), ..client };

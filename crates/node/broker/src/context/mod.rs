@@ -157,6 +157,7 @@ impl RequestContext {
             IpAddr::V4(address) => Bytes::copy_from_slice(&address.octets()),
             IpAddr::V6(address) => Bytes::copy_from_slice(&address.octets()),
         };
-        EnvelopeRequest { request_data, request_principal: Some(self.principal.write()), client_host_address }
+        let request_principal = Some(self.principal.write());
+        EnvelopeRequest { request_data, request_principal, client_host_address, ..Default::default() }
     }
 }

@@ -197,6 +197,7 @@ fn a_produce_in_an_envelope_needs_the_rights_of_the_client_and_of_the_broker() {
             request_data: crate::support::encode(9, &produce_request("t", -1, batch(&[value]))),
             client_host_address: client.to_vec().into(),
             request_principal: Some(chronik_security::Principal::anonymous().write()),
+            ..Default::default()
         };
         Client::at(&node, Listener::Broker, broker).call(0, &envelope);
     }

@@ -6,12 +6,15 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use chronik_types::marks::{self, Mark};
 use chronik_types::{ErrorCode, NodeId};
+use chronik_wire::messages::DeleteTopicsRequest;
+use chronik_wire::messages::delete_topics_request::DeleteTopicState;
 
 use super::cluster::{SETTLE_MAX, is_fully_replicated};
 use super::workload::Configs;
 use crate::clients::Clients;
 use crate::clients::keyed::Model;
 use crate::clients::moves::reassign;
+use crate::clients::produce::TOPIC;
 use crate::cluster::{Cluster, Repair, Tally};
 use crate::invariants::mirror::Case;
 use crate::node::Death;
@@ -197,4 +200,57 @@ pub fn failback_at_lagging_leader(world: &World, tally: &mut Tally) -> Result<Ve
     let has_failed = tally.mirroring.0[Case::Failure as usize] > 0;
     ensure!(!has_failed, "the copy has failed, because its failback ended before the leader had truncated");
     Ok(violations)
+}
+
+/// A broker is still connecting to the controller, to forward a deletion, when the controller is replaced. The next one
+/// deletes the topic, the client creates it again, and the first controller returns to office before the connection
+/// opens.
+///
+/// # Errors
+/// An invariant is violated, or the new topic is deleted too.
+pub fn request_for_replaced_controller(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
+    /// How long connecting takes. It is less than the time after which the broker would give up.
+    const CONNECTING: Duration = Duration::from_millis(4500);
+    const BROKER: NodeId = NodeId(4);
+    let mut plan = Plan::separate_controller();
+    for node in &mut plan.nodes {
+        node.is_broker = node.id == BROKER;
+        node.is_controller = !node.is_broker;
+        node.votes = node.is_controller;
+    }
+    let mut cluster = Cluster::new(world, plan)?;
+    let mut clients =
+        Clients::new(world, &cluster.network, cluster.plan.brokers(), cluster.plan.controllers());
+    let create = |here: Clients| async move { here.create_topic_with(1, 1, &[]).await };
+    let leader = |cluster: &Cluster| cluster.alive().into_iter().find(|id| cluster.leads(*id));
+    cluster.start_all()?;
+    cluster.expect_within(SETTLE_MAX, "whole", is_fully_replicated)?;
+    cluster.complete(&mut clients, create)?;
+    cluster.network.reset_some(100);
+    cluster.run_for(Duration::from_secs(2))?;
+
+    let first = leader(&cluster).context("there is a controller")?;
+    let opens = world.now() + CONNECTING;
+    cluster.network.slow_down(&host(BROKER), &host(first), CONNECTING);
+    clients.run("c1", |here| async move {
+        let topics = vec![DeleteTopicState { name: Some(TOPIC.into()), ..Default::default() }];
+        let request = DeleteTopicsRequest { topics, timeout_ms: 30_000, ..Default::default() };
+        _ = here.open_any().await.call(6, &request).await;
+    });
+    cluster.run_for(Duration::from_millis(20))?;
+    cluster.network.heal();
+    cluster.crash(first, Death::Killed);
+    cluster.expect_within(SETTLE_MAX, "deleted", |it| !clients.are_busy() && it.partitions().is_empty())?;
+    cluster.start(first)?;
+    cluster.complete(&mut clients, create)?;
+    while world.now() + Duration::from_secs(1) < opens {
+        if let Some(other) = leader(&cluster).filter(|id| *id != first) {
+            cluster.stop(other);
+        }
+        cluster.run_for(Duration::from_millis(500))?;
+    }
+    cluster.run_for(Duration::from_secs(3))?;
+    *tally = cluster.tally.clone();
+    ensure!(!cluster.partitions().is_empty(), "one request has deleted the topic and its successor");
+    Ok(Vec::new())
 }

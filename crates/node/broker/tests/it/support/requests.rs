@@ -70,6 +70,7 @@ pub fn envelope(_: i16) -> EnvelopeRequest {
         request_data: encode(6, &DeleteTopicsRequest::default()),
         request_principal: None,
         client_host_address: Bytes::from_static(&[127, 0, 0, 1]),
+        ..Default::default()
     }
 }
 
