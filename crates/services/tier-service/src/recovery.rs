@@ -5,7 +5,6 @@
 //! no leader meanwhile, so nothing is uploaded or appended.
 
 use std::convert::Infallible;
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use chronik_broker_core::supervisor::{Context, Problem};
@@ -112,10 +111,13 @@ impl Tiering {
         }
         let id = id_of(partition);
         let local = partition.log_end().ok_or(Failure::Stale)?;
-        let saved_start =
-            partition.with_log(|log, _| saved.map_or(Offset::ZERO, |it| it.start_in(log.epochs())));
-        let start = local.start.max(saved_start.ok_or(Failure::Stale)?);
-        let start = self.update_catalog(survey, &id, local.start..=start, saved).await?;
+        let starts = partition.with_log(|log, _| {
+            let epoch = log.epochs().last().map(|(epoch, _)| epoch.0);
+            let own = SavedPartition { start: local.start.0, epoch, ..SavedPartition::default() };
+            let saved = saved.cloned().unwrap_or_default();
+            [own, SavedPartition { start: saved.start_in(log.epochs()).0, ..saved }]
+        });
+        let start = self.update_catalog(survey, &id, &starts.ok_or(Failure::Stale)?).await?;
 
         let finished = |all: &Segments| {
             all.finished().filter(|one| one.end > start).map(|one| (**one).clone()).collect()
@@ -176,13 +178,13 @@ impl Tiering {
     }
 
     /// Adds the bucket's unknown segments to the catalog, and removes those whose objects are gone. Deletes no object.
-    /// Returns the log start offset: the highest of `starts` that the bucket's records of later epochs allow.
+    /// Returns the log start offset: the higher of the replica's own and the saved one. Either may be that of a lost
+    /// log, so each stops at the bucket's first record of a later epoch.
     async fn update_catalog(
         &self,
         survey: &mut Survey<'_>,
         id: &PartitionId,
-        starts: RangeInclusive<Offset>,
-        saved: Option<&SavedPartition>,
+        [own, saved]: &[SavedPartition; 2],
     ) -> Result<Offset, Failure> {
         self.catch_up(id, self.env().elapsed()).await?;
         // Treat an upload that the catalog lists as only started as unknown, so that it is added again as finished.
@@ -191,10 +193,10 @@ impl Tiering {
             all.finished().chain(deleting).map(|one| (**one).clone()).collect()
         };
         let known: Vec<_> = self.remote.with(id.topic_id, id.index, settled).ok_or(Failure::Stale)?;
-        let InBucket { unknown, gone: unlisted } = survey.compare(id, &known, *starts.end()).await?;
+        let InBucket { unknown, gone: unlisted } =
+            survey.compare(id, &known, Offset(own.start.max(saved.start))).await?;
         let epochs = known.iter().chain(&unknown).flat_map(|segment| &segment.epochs);
-        let start =
-            saved.map_or(Offset::ZERO, |it| it.start_in(epochs)).clamp(*starts.start(), *starts.end());
+        let start = own.start_in(epochs.clone()).max(saved.start_in(epochs));
         let mut removals = Vec::new();
         for segment in known.iter().filter(|one| one.state == SegmentState::CopyFinished && one.end > start) {
             // Look an unlisted segment up directly, since a Kafka storage plugin may have put it under another prefix.

@@ -132,6 +132,7 @@ impl Operator {
             }
             ["wait", millis] => self.client.sleep(Duration::from_millis(millis.parse()?)),
             ["verify-table", topic] => self.check_verdict(topic)?,
+            ["starts-at", topic, offset] => self.check_start(topic, offset.parse()?)?,
             ["check"] => self.check(false)?,
             ["disaster"] => self.disaster()?,
             ["undelete", topic] => self.undelete(topic)?,
@@ -140,6 +141,7 @@ impl Operator {
             ["restore"] => self.recover(true, None)?,
             ["recover"] => self.recover(false, None)?,
             ["recover", "without", id] => self.recover(false, Some(self.parse_node(id)?))?,
+            ["recover-at-once", "without", id] => self.recover_at_once(false, Some(self.parse_node(id)?))?,
             ["site", name, ref roles @ ..] => self.add_site(name, roles)?,
             ["at", name, ref step @ ..] => {
                 return self.with_standby(name, |_, standby| standby.operator.act(&step.join(" ")));

@@ -70,6 +70,11 @@ impl Operator {
     /// if any, loses its disks.
     pub(crate) fn recover(&mut self, restores: bool, lost: Option<NodeId>) -> Result<()> {
         self.check(false)?;
+        self.recover_at_once(restores, lost)
+    }
+
+    /// Like [`Operator::recover`], without the check that first starts the stopped nodes and lets them catch up.
+    pub(crate) fn recover_at_once(&mut self, restores: bool, lost: Option<NodeId>) -> Result<()> {
         let Some(backup) = self.backup.take() else { return Ok(()) };
         self.stop_clients(|_| true)?;
         let (held, positions) = if restores {
@@ -333,6 +338,13 @@ impl Operator {
                 self.excuse_positions(&topic.name, WORD);
             }
         }
+    }
+
+    /// Checks the log start offset of a topic's first partition, whatever is excused.
+    pub(crate) fn check_start(&mut self, topic: &str, expected: i64) -> Result<()> {
+        let start = self.holdings()?.get(&(topic.to_owned(), 0)).map(|served| served.start);
+        ensure!(start == Some(expected), "lost: {topic}-0 starts at {start:?}, not at {expected}");
+        Ok(())
     }
 
     /// Lets the groups of a topic lose their commits, and its queues start over.
