@@ -2,15 +2,17 @@
 //!
 //! Each scenario gets a share of the time, not a number of seeds. Most of the time goes to the core: the log, the
 //! quorum, replication and the coordinators. A failing seed does not end the search.
+//!
+//! Each seed runs in a process of its own. The parts of a node refer to each other, so a run never frees its megabytes.
 
 use std::io::Write;
+use std::process::{Command, Stdio};
 use std::sync::Mutex;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use anyhow::Result;
-use chronik_sim::scenarios::Scenario;
 
-use crate::{Arguments, SCENARIOS, in_parallel, run_seed};
+use crate::{Arguments, SCENARIOS, in_parallel};
 
 /// The weights by which the search time is divided. A scenario that is not listed has weight 1.
 const WEIGHTS: [(&str, u32); 9] = [
@@ -28,7 +30,6 @@ const WEIGHTS: [(&str, u32); 9] = [
 /// One scenario's part of the search.
 struct Share {
     name: &'static str,
-    scenario: Scenario,
     weight: u32,
     spent: Duration,
     begun: u64,
@@ -42,31 +43,44 @@ pub(crate) fn search(chosen: impl Fn(&str) -> bool, duration: Duration, options:
     // a seed.
     let first = if options.from > 0 { options.from } else { UNIX_EPOCH.elapsed()?.as_secs() * 1000 };
     writeln!(std::io::stdout(), "searching from seed {first}")?;
-    let shares = SCENARIOS.iter().filter(|(name, ..)| chosen(name)).map(|&(name, scenario, ..)| {
+    let shares = SCENARIOS.iter().filter(|(name, ..)| chosen(name)).map(|&(name, ..)| {
         let weight = WEIGHTS.iter().find(|(heavy, _)| *heavy == name).map_or(1, |(_, weight)| *weight);
-        Share { name, scenario, weight, spent: Duration::ZERO, begun: 0, failed: Vec::new() }
+        Share { name, weight, spent: Duration::ZERO, begun: 0, failed: Vec::new() }
     });
     let shares = Mutex::new(shares.collect::<Vec<_>>());
     let lock = || shares.lock().expect("no thread panics while it adds up results");
     let end = Instant::now() + duration;
     in_parallel(0..std::thread::available_parallelism().map_or(1, usize::from) as u64, |_| {
         while Instant::now() < end {
-            let (at, name, scenario, seed) = {
+            let (at, name, seed) = {
                 let mut shares = lock();
                 let behind =
                     shares.iter_mut().enumerate().min_by_key(|(_, share)| share.spent / share.weight);
                 let (at, share) = behind.expect("a scenario is chosen");
                 share.begun += 1;
-                (at, share.name, share.scenario, first + share.begun - 1)
+                (at, share.name, first + share.begun - 1)
             };
             let began = Instant::now();
-            let (_, passed) = run_seed(name, scenario, seed, options);
+            let passed = run_apart(name, seed, options).expect("this program can start itself");
             let share = &mut lock()[at];
             share.spent += began.elapsed();
             share.failed.extend((!passed).then_some(seed));
         }
     });
     report(&lock())
+}
+
+/// Runs a seed in a new process, and returns whether it has passed. Its output is shown only if it has not.
+fn run_apart(name: &str, seed: u64, options: &Arguments) -> Result<bool> {
+    let mut command = Command::new(std::env::current_exe()?);
+    command.args(["--scenario", name, "--seeds", "1", "--from", &seed.to_string()]);
+    command.args(options.planted.iter().flat_map(|fault| ["--planted".to_owned(), format!("{fault:?}")]));
+    command.args(options.echo.then_some("--echo")).args(options.traces.then_some("--traces"));
+    let ended = command.stderr(Stdio::inherit()).output()?;
+    if !ended.status.success() || options.traces {
+        std::io::stdout().write_all(&ended.stdout)?;
+    }
+    Ok(ended.status.success())
 }
 
 fn report(shares: &[Share]) -> Result<bool> {
