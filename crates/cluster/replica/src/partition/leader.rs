@@ -18,7 +18,7 @@ use chronik_types::{
 
 use super::acknowledge::Unreplicated;
 use super::mirror::Appender;
-use super::{AppendOptions, Fence, Partition, PartitionState, Refusal, Role, Verified};
+use super::{AppendOptions, Fence, Partition, PartitionState, Refusal, Role, Sent, Verified};
 use crate::watch::{LastFetch, PartitionEvent};
 
 /// The partition state with which the controller makes this broker the leader.
@@ -264,9 +264,11 @@ impl Partition {
         if !self.dir().takes_appends() {
             return Err(Refusal::Code(ErrorCode::KafkaStorageError));
         }
+        let is_new_leader = |sent: Sent| leading.took_over_at.is_some_and(|at| sent.at < at + REORDERING_MAX);
         let mut circumstances = sent.map_or_else(SequenceContext::default, |sent| SequenceContext {
             predecessor_error: sent.predecessor_error,
-            is_new_leader: leading.took_over_at.is_some_and(|at| sent.at < at + REORDERING_MAX),
+            is_new_leader: is_new_leader(sent),
+            may_overtake_first: is_new_leader(sent) && sent.takes_leader_hints,
             may_be_replaced: is_replicated
                 && (sent.may_be_fenced || self.dir().is_handing_over() || leading.is_handing_over(sent.at)),
             first_verified: None,

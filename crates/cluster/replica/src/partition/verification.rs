@@ -49,6 +49,8 @@ pub struct Sent {
     /// The time of the append, on the monotonic clock.
     pub at: Duration,
     pub predecessor_error: Option<ErrorCode>,
+    /// Whether the request's version lets a refusal name the new leader (KIP-951).
+    pub takes_leader_hints: bool,
     /// Whether the controller may have fenced this broker.
     pub may_be_fenced: bool,
     /// Whether the producer id is below this cluster's own range, so that another cluster may have given it out too.

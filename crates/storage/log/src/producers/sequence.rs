@@ -6,7 +6,8 @@
 //!
 //! The exception applies only to gaps: a batch with the expected or an earlier sequence number gets Kafka's answer.
 //! This matters for KafkaJS, which reuses the sequence numbers of *all* partitions in a failed request, so an extra
-//! error would make it lose records. KafkaJS has only one request in flight, so it never causes a gap.
+//! error would make it lose records. KafkaJS has only one request in flight, so it never causes a gap. But any client's
+//! producer may have been forgotten, so the missing start of an unknown one is a gap only in requests too new for KafkaJS.
 
 use std::time::Duration;
 
@@ -23,6 +24,9 @@ pub struct SequenceContext {
     pub predecessor_error: Option<ErrorCode>,
     /// Whether this broker has just taken the partition over from another.
     pub is_new_leader: bool,
+    /// Whether the batch may have overtaken its producer's very first one, on the way to this new leader. librdkafka
+    /// would take the success of the later batch for that of both.
+    pub may_overtake_first: bool,
     /// Whether another broker may lead the partition by now.
     pub may_be_replaced: bool,
     /// For a batch that begins a transaction: the sequence number of the batch that was verified first (KAFKA-18202).
@@ -64,7 +68,11 @@ pub(super) fn decide(
         Some(_) => 0,
         None => match first_verified.filter(|verified| *verified < first.sequence) {
             Some(verified) => verified,
-            None => return predecessor_error.map_or(Verdict::Append, Verdict::Retry),
+            None => {
+                let awaits_first = circumstances.may_overtake_first && first.sequence > 0;
+                let error = predecessor_error.or(awaits_first.then_some(ErrorCode::NotLeaderOrFollower));
+                return error.map_or(Verdict::Append, Verdict::Retry);
+            }
         },
     };
     if first.sequence == expected {

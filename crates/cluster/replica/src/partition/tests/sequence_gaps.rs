@@ -14,7 +14,22 @@ fn send<const N: usize>(
     at: Duration,
     sequences: [i32; N],
 ) -> [Result<i64, ErrorCode>; N] {
-    let sent = Some(Sent { at, predecessor_error: None, may_be_fenced: false, may_share_id: false });
+    send_as(false, partition, at, sequences)
+}
+
+fn send_as<const N: usize>(
+    takes_leader_hints: bool,
+    partition: &Partition,
+    at: Duration,
+    sequences: [i32; N],
+) -> [Result<i64, ErrorCode>; N] {
+    let sent = Some(Sent {
+        at,
+        predecessor_error: None,
+        takes_leader_hints,
+        may_be_fenced: false,
+        may_share_id: false,
+    });
     sequences.map(|sequence| {
         let mut batch = records(&["a"]).producer(ProducerId(7), ProducerEpoch(0), sequence).build_validated();
         let options = AppendOptions { sent, ..AppendOptions::of_client(false) };
@@ -41,4 +56,19 @@ fn a_gap_is_retried_for_some_seconds_after_a_change_of_leader() {
         assert_eq!(send(&partition, REORDERING_MAX / 2, [9]), [RETRY]);
         assert_eq!(send(&partition, REORDERING_MAX, [9, 8]), [OUT_OF_ORDER, Ok(3)]);
     }
+}
+
+#[test]
+fn a_new_leader_waits_some_seconds_for_the_first_batch_of_a_client_that_takes_hints() {
+    let taken_over = || {
+        let partition = fresh();
+        partition.follow(chronik_types::NodeId(2), LeaderEpoch(1), PartitionEpoch(1));
+        lead(&partition, 2, 2, &[1]);
+        partition
+    };
+    assert_eq!(send_as(true, &taken_over(), Duration::ZERO, [1, 0, 1]), [RETRY, Ok(0), Ok(1)]);
+    assert_eq!(send_as(true, &taken_over(), REORDERING_MAX, [5]), [Ok(0)]);
+    let first = fresh();
+    lead(&first, 1, 1, &[1]);
+    assert_eq!(send_as(true, &first, Duration::ZERO, [5]), [Ok(0)]);
 }

@@ -350,6 +350,7 @@ impl Append<'_> {
         let sent = Some(Sent {
             at: self.elapsed,
             predecessor_error,
+            takes_leader_hints: self.context.header.version >= 10,
             may_be_fenced: self.may_be_fenced,
             may_share_id,
         });
