@@ -345,7 +345,7 @@ def test_a_cluster_on_a_platform_grows_its_volumes_and_is_uninstalled(release, k
         {"name": "copies", "partitions": 6, "config": {"cleanup.policy": "delete"}}]}))
     release.run("kubectl create secret generic tokens --from-literal=key=secret")
     release.follow("create priorityclass")
-    release.run(f"{INSTALL} -f platform.yaml -f odd.yaml --set storage.className=growing")
+    release.run(f"{INSTALL} -f platform.yaml -f odd.yaml --set storage.className=growing,stopWaitSeconds=10")
     # A node trims its values, as Kafka does.
     assert release.settled(3)["brokers"][0]["rack"].strip() == odd.strip()
     pods = [kubelet.pod(name) for name in PODS]
@@ -372,6 +372,7 @@ def test_a_cluster_on_a_platform_grows_its_volumes_and_is_uninstalled(release, k
     release.wait("the nodes have ended", lambda: not any(pod.program.alive for pod in pods))
     print(f"\nuninstalled in {time.monotonic() - began:.0f} s")
     assert time.monotonic() - began < 60
+    assert [pod.program.process.returncode for pod in pods] == [0, 0, 0]
 
 
 @pytest.mark.long
