@@ -245,6 +245,7 @@ fn no_other_api_has_a_field_of_ours_that_clients_could_use() {
             "BrokerHeartbeat",
             "BrokerRegistration",
             "EndQuorumEpoch",
+            "Envelope",
             "Fetch",
             "FetchSnapshot",
             "InitializeShareGroupState",
