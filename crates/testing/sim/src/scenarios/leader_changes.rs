@@ -2,7 +2,7 @@
 //! and reorder as real clients do, and from one producer with acks=1.
 //!
 //! Even with acks=1, a preferred election, a clean shutdown or a reassignment loses no record. A killed or frozen
-//! leader loses only the records that it acknowledged last. An isolated leader may lose another half second of records.
+//! leader loses only the records that it acknowledged last. An isolated leader may lose another 0.8 s of records.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -158,7 +158,8 @@ impl Run {
                 self.cluster.repair_in(patience + lasts, Repair::Resume(leader));
             }
             _ => {
-                excuse(500 * MS);
+                // A follower's next fetch may be due only after `replica.fetch.wait.max.ms`, and is overdue 300 ms later.
+                excuse(500 * MS + 300 * MS);
                 if !patience.is_zero() {
                     // The cut outlasts the session timeout, after which the leader stops holding its responses.
                     self.excused.push(now..now + patience + lasts * 3 / 2 + 2000 * MS);
