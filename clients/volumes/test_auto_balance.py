@@ -24,7 +24,8 @@ LAYOUT = ([([1, 2, 3], 6)] * 4 + [([2, 3, 1], 3)] * 4 + [([3, 1, 2], 1), ([3, 4,
           + [([4, 5, 3], 1), ([5, 3, 4], 1)] * 4)
 # What each partition has at the start, so that some volume is copying for much of the time of the moves.
 HISTORY_MB = 60
-SPEC = Spec(gib=4)
+# One broker ends up with all 2.2 GB, and XFS allocates ahead of each growing file by as much as it holds.
+SPEC = Spec(gib=8)
 SETTINGS = {"chronik.balance.window.ms": WINDOW_SECONDS * 1000, "chronik.balance.heal.delay.ms": 15_000,
             "chronik.balance.min.bytes.per.second": 100_000}
 TOLERANCE = 1.15
