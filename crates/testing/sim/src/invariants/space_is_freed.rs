@@ -9,8 +9,8 @@ use chronik_types::{NodeId, SortedMap};
 use super::Violation;
 use crate::node::SimNode;
 
-/// How long a deleted file may stay open.
-const OPEN_MAX: Duration = Duration::from_secs(10);
+/// How long a deleted file may stay open. An upload holds its segment while it waits up to 15 s for the catalog.
+const OPEN_MAX: Duration = Duration::from_secs(16);
 
 /// For each node, when each of its deleted files was first seen open.
 #[derive(Default)]
