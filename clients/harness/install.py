@@ -338,7 +338,7 @@ def jmx_exporter():
 def _conda(name, *packages):
     """Returns the folder with the programs of these packages."""
     assert shutil.which("micromamba"), f"install micromamba, which gets {name} from conda-forge"
-    command = ["micromamba", "create", "-qy", "-c", "conda-forge", *packages, "-p"]
+    command = ["micromamba", "create", "-y", "-c", "conda-forge", *packages, "-p"]
     return once(name, packages, lambda folder: _run([*command, folder / "env"])) / "env/bin"
 
 

@@ -61,7 +61,10 @@ class Docker:
 
     @contextlib.contextmanager
     def network(self):
-        """Moves this thread, and the threads and processes that it starts, to where ports are published."""
+        """Moves this thread, and the threads and processes that it starts, to where ports are published.
+
+        No package can be downloaded there, so install tools first.
+        """
         def enter(namespace):
             assert ctypes.CDLL(None).setns(namespace.fileno(), CLONE_NEWNET) == 0
 

@@ -168,12 +168,12 @@ def test_dev_serves_from_a_container_with_chaos(servers, release):
     docker("load", "--input", release("chronik-image-*"))
     for command in guide.write_project("In a container", servers.directory):
         proc.run(command.split(), env=docker.env)
+    curl = [install.apt("curl", "curl"), "--fail", "--silent", "--noproxy", "*"]
     with docker.network():
         for node in (1, 2, 3):
             chronik("produce", "orders", "-b", "localhost:9092", stdin=f"{node}\n")
             assert_contains(chronik("chaos", "crash", f"--node={node}"), "crashed")
         assert {message.value() for message in client.read_messages("localhost:9092", "orders")} == {b"1", b"2", b"3"}
-        curl = [install.apt("curl", "curl"), "--fail", "--silent", "--noproxy", "*"]
         assert_contains(proc.run([*curl, "http://localhost:9404/topics"]), "orders")
         assert proc.run([*curl, "http://localhost:8081/subjects"]).strip() == "[]"
     assert_contains(docker("logs", "kafka"), "chaos: at produce")
