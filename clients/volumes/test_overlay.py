@@ -4,10 +4,12 @@ Each test compares overlayfs with the file system underneath. With CHRONIK_BASEL
 that binary on overlayfs instead.
 """
 
+import concurrent.futures
 import contextlib
 import dataclasses
 import os
 import re
+import statistics
 import urllib.request
 from collections.abc import Iterator
 
@@ -52,11 +54,10 @@ def beside_a_cold_reader(spec: Spec) -> dict[str, float]:
                 "scheduled MB": scheduled_mb(run)}
 
 
-def at_the_tail(spec: Spec, binary: str | None = None) -> dict[str, float]:
-    with one_node(spec, binary) as run:
-        results = [run.measure("tail", TAIL) for _ in range(3)]
-        best = {figure: min(result[figure] for result in results) for figure in ("cores", "read p99 ms")}
-        return best | {"scheduled share": scheduled_mb(run) / run.written_mb}
+def at_the_tail(*runs: Run) -> list[dict[str, float]]:
+    """Loads all nodes at once, since the processor time of the same work drifts by half on a shared machine."""
+    with concurrent.futures.ThreadPoolExecutor(len(runs)) as threads:
+        return list(threads.map(lambda run: run.measure("tail", TAIL), runs))
 
 
 def test_a_cold_reader_delays_a_producer_no_more_than_on_ext4() -> None:
@@ -71,9 +72,12 @@ def test_a_cold_reader_delays_a_producer_no_more_than_on_ext4() -> None:
 
 def test_the_tail_is_read_from_the_cache_at_little_cost() -> None:
     baseline = os.environ.get("CHRONIK_BASELINE")
-    reference = at_the_tail(Spec("local", has_overlay=bool(baseline)), baseline)
-    overlay = at_the_tail(Spec("local", has_overlay=True))
-    print(f"\n{baseline or 'without overlayfs'}: {reference}\noverlayfs: {overlay}")
-    assert overlay["scheduled share"] < 0.01
+    with (one_node(Spec("local", has_overlay=bool(baseline)), baseline) as reference,
+          one_node(Spec("local", has_overlay=True)) as overlay):
+        rounds = [at_the_tail(reference, overlay) for _ in range(5)]
+        assert scheduled_mb(overlay) / overlay.written_mb < 0.01
+    print(f"\n{baseline or 'without overlayfs'}, and overlayfs:")
+    for pair in rounds:
+        print(*(f"{one['cores']:.3f} cores, read p99 {one['read p99 ms']:.1f} ms" for one in pair), sep="; ")
     # The load has a fixed rate, so the rate that the node could reach is in inverse proportion to its processor time.
-    assert 0.8 * overlay["cores"] <= reference["cores"]
+    assert statistics.median(theirs["cores"] / ours["cores"] for theirs, ours in rounds) >= 0.8
