@@ -19,7 +19,7 @@ import subprocess
 import sys
 import venv
 
-from . import proc
+from . import namespaces, proc
 from .options import options, sized
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
@@ -65,7 +65,11 @@ SYSTEM_LIBRARIES = {"LD_LIBRARY_PATH": f"/lib/{os.uname().machine}-linux-gnu"}
 # For our own programs in C.
 CC = ["cc", "-std=gnu23", "-O2"]
 
-_run = functools.partial(proc.run, timeout=3000)
+
+def _run(command, **process):
+    """Runs an installer where it can download, even if the test that needs the tool is in a network of its own."""
+    with namespaces.entered(namespaces.ORIGINAL):
+        return proc.run(command, timeout=3000, **process)
 
 
 @contextlib.contextmanager

@@ -1,7 +1,5 @@
 """Hosts in network namespaces on one bridge, with faults between them. This needs root."""
 
-import concurrent.futures
-import ctypes
 import dataclasses
 import json
 import os
@@ -10,7 +8,7 @@ import re
 import shutil
 import socket
 
-from . import install, proc
+from . import install, namespaces, proc
 
 # Hosts are numbered by the last byte of their address. The bridge itself is where the tests' clients are.
 CLIENTS, NO_HOST = 254, 99
@@ -65,14 +63,9 @@ class Network:
         return ["nsenter", f"--net={self.path(host)}"]
 
     def sockets(self, host, count):
-        """Returns unconnected sockets of the host. A thread creates them, so that this one keeps its namespace."""
-        def create():
-            with open(self.path(host)) as namespace:
-                assert ctypes.CDLL(None).setns(namespace.fileno(), 0) == 0
+        """Returns unconnected sockets of the host."""
+        with namespaces.entered(self.path(host)):
             return [socket.socket() for _ in range(count)]
-
-        with concurrent.futures.ThreadPoolExecutor(1) as thread:
-            return thread.submit(create).result()
 
     def address(self, host):
         return f"{self.prefix}.{host}"

@@ -19,9 +19,6 @@ def images(module_servers):
 
 @pytest.fixture(scope="module")
 def plane(module_servers, images):
-    # No package can be downloaded inside the network namespace.
-    install.apt("ip", "iproute2")
-    install.apt("promtool", "prometheus")
     with own_network():
         yield ControlPlane(module_servers)
 

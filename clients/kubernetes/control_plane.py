@@ -1,20 +1,18 @@
 """A real control plane, etcd, kube-apiserver and kube-controller-manager, in a network namespace of its own."""
 
 import contextlib
-import ctypes
 import http.client
 import json
 import os
 import ssl
 
-from harness import install, proc
+from harness import install, namespaces, proc
 
 # The bridge that pods are attached to. The API server listens on it too.
 PREFIX, HOST, PORT, TOKEN = "10.244.0", "10.244.0.1", 6443, "administrator"
 CONTROLLERS = ["statefulset", "job", "disruption", "garbagecollector", "serviceaccount", "root-ca-cert-publisher",
                "pvc-protection"]
 ZONE, MACHINES = "topology.kubernetes.io/zone", ["a", "b", "c"]
-CLONE_NEWNET = 0x40000000
 # As on GKE, a pod may have one of Kubernetes' own priority classes only if its namespace has a quota for that class
 # (github.com/open-policy-agent/gatekeeper/issues/1120).
 ADMISSION = {"apiVersion": "apiserver.config.k8s.io/v1", "kind": "AdmissionConfiguration", "plugins": [{
@@ -25,23 +23,14 @@ ADMISSION = {"apiVersion": "apiserver.config.k8s.io/v1", "kind": "AdmissionConfi
             "values": ["system-node-critical", "system-cluster-critical"]}]}]}}]}
 
 
-def _libc(name, *args):
-    if getattr(ctypes.CDLL(None, use_errno=True), name)(*args) != 0:
-        raise OSError(ctypes.get_errno(), name)
-
-
 @contextlib.contextmanager
 def own_network():
     """Moves this thread, and the threads and processes that it starts, into a new network namespace."""
-    with open("/proc/thread-self/ns/net") as before:
-        _libc("unshare", CLONE_NEWNET)
-        try:
-            proc.run([install.apt("ip", "iproute2"), "-batch", "-"], stdin="link set lo up\n"
-                     f"link add pods type bridge\naddr add {HOST}/24 dev pods\n"
-                     "link set pods address 02:00:00:00:00:01 up\n")
-            yield
-        finally:
-            _libc("setns", before.fileno(), CLONE_NEWNET)
+    with namespaces.created():
+        proc.run([install.apt("ip", "iproute2"), "-batch", "-"], stdin="link set lo up\n"
+                 f"link add pods type bridge\naddr add {HOST}/24 dev pods\n"
+                 "link set pods address 02:00:00:00:00:01 up\n")
+        yield
 
 
 def certificate(folder, name, subject, *hosts, ca="ca"):

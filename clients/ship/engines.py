@@ -1,11 +1,8 @@
 """Container engines that keep everything in a test's directory. They need root, and pull no image."""
 
 import contextlib
-import ctypes
 
-from harness import install, proc
-
-CLONE_NEWNET = 0x40000000
+from harness import install, namespaces, proc
 
 
 class Podman:
@@ -59,18 +56,6 @@ class Docker:
     def __call__(self, *args, **process):
         return proc.run(["docker", *args], env=self.env, **process)
 
-    @contextlib.contextmanager
     def network(self):
-        """Moves this thread, and the threads and processes that it starts, to where ports are published.
-
-        No package can be downloaded there, so install tools first.
-        """
-        def enter(namespace):
-            assert ctypes.CDLL(None).setns(namespace.fileno(), CLONE_NEWNET) == 0
-
-        with open("/proc/thread-self/ns/net") as ours, open(f"/proc/{self._daemon.process.pid}/ns/net") as its:
-            enter(its)
-            try:
-                yield
-            finally:
-                enter(ours)
+        """Moves this thread, and the threads and processes that it starts, to where ports are published."""
+        return namespaces.entered(f"/proc/{self._daemon.process.pid}/ns/net")

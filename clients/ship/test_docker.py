@@ -82,7 +82,6 @@ def test_node_tiers_to_s3_over_tls_once_the_stores_ca_is_among_the_images_roots(
     def chronik(line, **process):
         return docker("exec", "--interactive", "tiered", "/chronik", *line.split(), **process)
 
-    install.seaweedfs()
     with docker.network():
         store = SeaweedFs(servers, keystore=STORES / "node.pem")
     url = f"s3://tier/shop?region=us-east-1&endpoint=https://localhost:{store.tls_port}"
