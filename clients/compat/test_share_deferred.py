@@ -76,9 +76,9 @@ class Job:
 class Jobs:
     """Processes of `programs/franz-go/jobs`, and what they have done."""
 
-    def __init__(self, servers, queue, processes, each, kind="share"):
+    def __init__(self, servers, queue, processes, each, kind="share", duration="20ms"):
         group = queue.group if kind == "share" else client.unique("group")
-        command = [install.franz_go() / "jobs", queue.bootstrap, group, queue.topic, each, kind]
+        command = [install.franz_go() / "jobs", queue.bootstrap, group, queue.topic, each, kind, duration]
         self.programs = [servers.program(client.unique("jobs"), command, split_stderr=True) for _ in range(processes)]
         self.jobs = {}
 
@@ -153,8 +153,9 @@ def test_keys_stay_in_order_while_workers_and_brokers_are_killed(servers, broker
 @pytest.mark.long
 @pytest.mark.timed
 def test_fifty_workers_on_one_partition_outrun_a_consumer_group(servers, broker, rng):
+    """The jobs are long, so that the ratio counts busy workers and does not depend on the machine's speed."""
     def rate(kind, count):
-        jobs = Jobs(servers, queue, processes=1, each=50, kind=kind)
+        jobs = Jobs(servers, queue, processes=1, each=50, kind=kind, duration="200ms")
         jobs.wait_for_more(count)
         done = jobs.kill()
         # The workers join during the first part.
@@ -163,11 +164,11 @@ def test_fifty_workers_on_one_partition_outrun_a_consumer_group(servers, broker,
 
     queue, keys = shares.Queue(broker.bootstrap, {ORDER: "key"}), [rng.randrange(KEYS) for _ in range(100_000)]
     write_keys(queue, keys)
-    done, shared = rate("share", 16_000)
-    _, alone = rate("consumer", 200)
+    done, shared = rate("share", 4000)
+    _, alone = rate("consumer", 20)
     print(f"\n{shared:.0f} jobs/s in a share group, {alone:.1f} in a consumer group: {shared / alone:.1f} times")
     assert check_order(keys, done) == 0
-    assert shared >= 30 * alone
+    assert shared >= 40 * alone
 
 
 def command(queue, line, **process):

@@ -1,6 +1,6 @@
-// Workers that take one record at a time, and 20 ms for each. A record with the value "retry" fails at first.
+// Workers that take one record at a time, and DURATION for each. A record with the value "retry" fails at first.
 //
-// Arguments: BOOTSTRAP GROUP TOPIC WORKERS share|consumer. The lines, with Unix times in microseconds:
+// Arguments: BOOTSTRAP GROUP TOPIC WORKERS share|consumer DURATION. The lines, with Unix times in microseconds:
 //
 //	worked OFFSET BEGAN ENDED accept|release    before the acknowledgement
 //	confirmed OFFSET BEGAN                      the broker has taken it, so the lock was valid throughout
@@ -24,13 +24,17 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
+	duration, err := time.ParseDuration(os.Args[6])
+	if err != nil {
+		log.Fatal(err)
+	}
 	for range workers {
-		go work(os.Args[5] == "share")
+		go work(os.Args[5] == "share", duration)
 	}
 	select {}
 }
 
-func work(shares bool) {
+func work(shares bool, duration time.Duration) {
 	var succeeded, failed atomic.Int64
 	count := func(_ *kgo.Client, results kgo.ShareAckResults) {
 		for _, result := range results {
@@ -58,7 +62,7 @@ func work(shares bool) {
 	for ctx := context.Background(); ; {
 		for _, record := range client.PollFetches(ctx).Records() {
 			began := time.Now().UnixMicro()
-			time.Sleep(20 * time.Millisecond)
+			time.Sleep(duration)
 			verdict, status := "accept", kgo.AckAccept
 			if shares && string(record.Value) == "retry" && record.DeliveryCount() == 1 {
 				verdict, status = "release", kgo.AckRelease
