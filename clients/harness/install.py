@@ -108,8 +108,11 @@ def apt_install(packages):
     assert os.geteuid() == 0, f"install the Debian packages {' '.join(packages)}, or run as root"
     with _lock("apt"), _no_services():
         _apt_update()
+        env = {"DEBIAN_FRONTEND": "noninteractive"}
+        # After a run that was stopped while it installed, apt refuses to work. If this fails, apt says why.
+        _run(["dpkg", "--configure", "--pending"], env=env, expect=None)
         _run(["apt-get", "-qy", "-o", "DPkg::Lock::Timeout=600", "-o", "DPkg::Options::=--force-unsafe-io", "install",
-              "--no-install-recommends", *packages], env={"DEBIAN_FRONTEND": "noninteractive"})
+              "--no-install-recommends", *packages], env=env)
 
 
 @contextlib.contextmanager
