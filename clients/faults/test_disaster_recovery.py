@@ -309,6 +309,8 @@ def test_all_disks_are_full(servers, topic, remedy):
         node.data.mkdir(parents=True, exist_ok=True)
         proc.run(["mount", "-t", "tmpfs", "-o", "size=64m", "tmpfs", node.data])
         servers.defer(lambda node=node: proc.run(["umount", "--lazy", node.data]))
+        # This runs before the unmount, which a running node would report as a failed disk.
+        servers.defer(node.kill)
         node.expected_errors += ["full"]
     site.start().create("orders")
     site.run(f"chronik topic create {topic} --partitions 1 --replication-factor 3 --config segment.bytes=1048576")
