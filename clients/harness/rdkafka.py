@@ -11,6 +11,9 @@ from .brokers import write_properties
 KEEPS_OLD_RECORDS = {"log.retention.ms": -1}
 # The output of tests that have lost a race within librdkafka, although the broker has answered correctly.
 LOST_RACES = {
+    # A consumer that learns of a rebalance just before it closes leaves the group first, and then hangs in its
+    # callback. It does so on Kafka 4.4 too: findings/librdkafka-close-hangs.sh.
+    "0018_cgrp_term": r'(?s)MemberId "": Consumer group rebalanced: Local: Revoke(?:(?!CONSUMER.CLOSE).)* timed out \(',
     # The second half expects `produce` to return before the Metadata request that it causes has been refused.
     "0115_producer_auth": r"(?s)with topic known: PASS.*produce\(\) failed: Broker: Topic authorization failed",
     # In the last subtest, one failed login makes the client drop its coordinator's connection during another login.
