@@ -12,6 +12,7 @@ OF_ROOT = """\
 As root, they may also change this machine:
 - They install the Debian packages that they lack, such as Chromium, kcat, Kerberos, PostgreSQL and Podman. These stay.
   A temporary /usr/sbin/policy-rc.d keeps their services from starting during the installation.
+  Before it, `dpkg --configure --pending` finishes any installation that was interrupted, also one of yours.
 - While a test runs, it may have network namespaces with files in /etc/netns, bridges with addresses in 10.0.0.0/8,
   Podman's firewall rules, loop devices, mounts and control groups.
 """
