@@ -53,8 +53,14 @@ class Chore(load.Background):
 def take(consumer, count):
     """Returns the consumer's next messages."""
     found = []
-    proc.wait_until("the records arrive", lambda: found.extend(consumer.consume(count, 0.2)) or len(found) >= count)
-    assert [message.error() for message in found if message.error()] == []
+
+    def have_arrived():
+        for message in consumer.consume(count, 0.2):
+            assert message.error() is None, message.error()
+            found.append(message)
+        return len(found) >= count
+
+    proc.wait_until("the records arrive", have_arrived)
     return found
 
 

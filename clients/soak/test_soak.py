@@ -31,6 +31,10 @@ def site(servers):
     if "CHRONIK_BIN" not in os.environ:
         install.xtask("image", "--out", servers.directory / "image", is_shipped=True)
         os.environ["CHRONIK_BIN"] = str(servers.directory / "image/rootfs/chronik")
+    # Once the writers run, retention may delete their first records before an installation ends.
+    install.java("WordCount")
+    install.table_readers()
+    install.kcat()
     return Site(servers)
 
 
