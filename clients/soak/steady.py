@@ -57,8 +57,11 @@ def start(site):
 
     shop, source = site.login("shop"), {"bootstrap.servers": site.source.bootstrap}
     copied = Numbers(site, "copied", 100, config=source)
+    # This topic fills most of the disks, so their use is only level while its writer keeps the rate. Python's work
+    # is per record: with few large ones it keeps up on a slow machine too.
+    events = Numbers(site, "events", 500, lambda n: b"%-2000d" % n, shop)
     return {
-        "events": Tail(site, "events", Numbers(site, "events", 2000, config=shop), shop),
+        "events": Tail(site, "events", events, shop),
         "archive": Tail(site, "archive", Numbers(site, "archive", 50)),
         "ledger": Tail(site, "ledger", orders("ledger", 50, "gzip")),
         # A merged file below 640 KiB would be merged with new rows again, and expire only with those.
@@ -89,7 +92,7 @@ class Numbers(load.Writer):
 
     def step(self):
         super().step()
-        self.stopping.wait(0.05 if self.rate > 1000 else 0.5)
+        self.stopping.wait(0.05 if self.rate >= 500 else 0.5)
 
 
 class Application(load.Background):
