@@ -58,7 +58,7 @@ def start(site):
     shop, source = site.login("shop"), {"bootstrap.servers": site.source.bootstrap}
     copied = Numbers(site, "copied", 100, config=source)
     # This topic fills most of the disks, so their use is only level while its writer keeps the rate. Python's work
-    # is per record: with few large ones it keeps up on a slow machine too.
+    # is per record, so the records are few and large.
     events = Numbers(site, "events", 500, lambda n: b"%-2000d" % n, shop)
     return {
         "events": Tail(site, "events", events, shop),
