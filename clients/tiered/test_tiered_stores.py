@@ -64,7 +64,8 @@ def test_the_stores_kms_encrypts_every_object(servers):
     client.produce(broker.bootstrap, topic, ({"value": value} for value in values))
     tiering.wait_offloaded(broker.bootstrap, topic)
     assert [message.value() for message in client.read_messages(broker.bootstrap, topic)] == values
-    assert Reader(servers, "PyIceberg")(Catalog.of(broker), "sum", topic, "_kafka_offset") == sum(range(len(values)))
+    (catalog := Catalog.of(broker)).wait_current(broker.bootstrap, topic)
+    assert Reader(servers, "PyIceberg")(catalog, "sum", topic, "_kafka_offset") == sum(range(len(values)))
     # An object may be replaced while it is looked at.
     proc.eventually(check_objects, retry_on=OSError)
 
