@@ -57,7 +57,7 @@ def take(site, seconds):
         "disk": [sum(disk.values()) / MIB for disk in disks], "files": [len(disk) for disk in disks],
         "objects": [len(objects)], "store": [sum(objects.values()) / MIB],
         "allocated": [proc.memory_kib(pid, "RssAnon") / 1024 for pid in pids],
-        "on the first disk": _parts(disks[0]), "in the store": _parts(objects),
+        "on the disks": [_parts(disk) for disk in disks], "in the store": _parts(objects),
     }
 
 
