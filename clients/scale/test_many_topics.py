@@ -1,10 +1,14 @@
 """Thousands of topics are created, and then deleted in one request, while a producer writes to another topic.
 
-The long form compares with Apache Kafka, and requires that Chronik keeps its controller and pauses the producer for
-less than half a second. The pause comes from a `syncfs`: a log is synced when it leaves the journal, and the nodes
-share one disk with up to a gigabyte of new logs. The short form has a looser limit for the pause.
+The long form compares with Apache Kafka, and requires that the deletion keeps Chronik's controller and pauses the
+producer for less than half a second. The short form has a looser limit for the pause.
+
+Each log has a record that is durable only in the journal when it is deleted, but its folder is on the disk already. The
+first sync of so many new folders stalls the disk that the nodes share, whether or not they are deleted, so that pause
+is printed on its own (docs/operate/capacity.md).
 """
 
+import os
 import time
 
 import pytest
@@ -17,6 +21,14 @@ from harness.proc import wait_until
 pytestmark = pytest.mark.timed
 BATCH, SECONDS_MAX = 500, 600
 TIMEOUTS = {"operation_timeout": SECONDS_MAX, "request_timeout": SECONDS_MAX}
+
+
+def write_to_each(cluster, names):
+    # One librdkafka producer needs minutes of processor time for 10,000 topics.
+    for at in range(0, len(names), BATCH):
+        records = ({"topic": name, "partition": index, "value": bytes(100)}
+                   for name in names[at:at + BATCH] for index in range(3))
+        client.produce(cluster.bootstrap, None, records, timeout=SECONDS_MAX, **{"enable.idempotence": False})
 
 
 # Kafka keeps a file open for each log, so 10,000 topics exceed a common limit.
@@ -34,12 +46,14 @@ def test_create_and_delete(servers, kind, count):
     # On two cores, Kafka does not accept a record for each of 6,000 partitions within six minutes.
     if kind == "chronik" or not options.long:
         began = time.monotonic()
-        # One librdkafka producer needs minutes of processor time for 10,000 topics.
-        for at in range(0, count, BATCH):
-            records = ({"topic": name, "partition": index, "value": bytes(100)}
-                       for name in names[at:at + BATCH] for index in range(3))
-            client.produce(cluster.bootstrap, None, records, timeout=SECONDS_MAX, **{"enable.idempotence": False})
+        write_to_each(cluster, names)
         print(f"one record in each partition after {time.monotonic() - began:.1f} s")
+        wait_until("each broker has created the logs", timeout=SECONDS_MAX, every=0.5, condition=lambda: all(
+            len(list(node.data.glob("topic-*-[0-2]"))) == 3 * count for node in cluster.nodes.values()))
+        os.sync()
+        load.wait_for_progress([writer], since=time.monotonic())
+        print(f"the new logs are on the disk; the producer paused for {writer.take_longest_gap():.3f} s")
+        write_to_each(cluster, names)
 
     controller, began = cluster.leader(), time.monotonic()
     writer.take_longest_gap()
