@@ -3,9 +3,9 @@
 The long form compares with Apache Kafka, and requires that the deletion keeps Chronik's controller and pauses the
 producer for less than half a second. The short form has a looser limit for the pause.
 
-Each log has a record that is durable only in the journal when it is deleted, but its folder is on the disk already. The
-first sync of so many new folders stalls the disk that the nodes share, whether or not they are deleted, so that pause
-is printed on its own (docs/operate/capacity.md).
+Each log gets a record just before the deletion, so that thousands of logs are still in the journal, but their folders
+are on the disk already. The first sync of so many new folders stalls the disk that the nodes share, whether or not they
+are deleted. So the pause while they are written and synced is printed on its own (docs/operate/capacity.md).
 """
 
 import os
