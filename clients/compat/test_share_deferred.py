@@ -47,6 +47,7 @@ def test_an_outage_makes_no_dead_letter(servers, broker, library):
 
 
 @pytest.mark.long
+@pytest.mark.timed
 @pytest.mark.parametrize("library", workers.LIBRARIES)
 def test_failing_jobs_do_not_slow_the_others(servers, broker, library):
     def rate(fates):

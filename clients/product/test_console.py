@@ -711,6 +711,7 @@ def test_console_adds_at_most_2_mib_to_an_idle_node(servers):
 
 
 @pytest.mark.long
+@pytest.mark.timed
 def test_pages_load_in_300_ms_with_10_000_topics_and_5_000_groups(servers):
     broker = servers.broker().with_console().start()
     admin, offsets = client.admin_client(broker.bootstrap), [TopicPartition("topic-00000", 0, 0)]
