@@ -52,6 +52,10 @@ SLOW_KAFKA = re.compile(r"^.*(Exceptionally slow controller event|controller eve
 SLOW_FAILURE_DETECTION = {"chronik.failure.timeout.ms": 15_000}
 # With this, a pause or a cut of a few seconds changes leaders.
 QUICK_FAILURE_DETECTION = {"chronik.failure.timeout.ms": 1500}
+READY_SECONDS = 240
+# Kafka ends if it has not registered within a minute, and on a saturated machine its quorum can take longer to form.
+# This is no line of the file, so that Chronik keeps its default.
+PATIENT_KAFKA = ("--override", f"initial.broker.registration.timeout.ms={READY_SECONDS * 1000}")
 
 
 def write_properties(path, properties):
@@ -133,7 +137,7 @@ class Broker(proc.Program):
         else:
             proc.run(install.java_of_release(self.release, "kafka.tools.StorageTool", *arguments))
 
-    def launch(self):
+    def launch(self, kafka_arguments=()):
         """Starts the process without waiting for it."""
         config = self.write_config()
         if self.format_options is not None and not (self.data / "meta.properties").exists():
@@ -141,14 +145,14 @@ class Broker(proc.Program):
         if self.kind == "chronik":
             self.command = [*self.prefix, self.binary or install.chronik_binary(), "start", "--config", config]
         elif self.release != install.KAFKA_VERSION:
-            java = install.java_of_release(self.release, "kafka.Kafka", config, jvm=self.java_options)
+            java = install.java_of_release(self.release, "kafka.Kafka", config, *kafka_arguments, jvm=self.java_options)
             self.command = [*self.prefix, *java]
         else:
             # Benchmarks compare performance, so there Kafka gets its usual collector and compiler.
             jvm = ["-XX:+UseG1GC"] if options.long and not options.gate else install.jvm_options()
             self.command = [*self.prefix, "env", f"KAFKA_HEAP_OPTS=-Xms{sized(256, 512)}m -Xmx1g",
                             f"KAFKA_JVM_PERFORMANCE_OPTS={' '.join([*jvm, *self.java_options])}",
-                            install.kafka_home() / "bin/kafka-server-start.sh", config]
+                            install.kafka_home() / "bin/kafka-server-start.sh", config, *kafka_arguments]
         return super().start()
 
     def is_ready(self, brokers=1):
@@ -160,7 +164,8 @@ class Broker(proc.Program):
         return False
 
     def wait_ready(self, brokers=1):
-        self.wait_until(f"{self.log} is ready", lambda: self.is_ready(brokers), timeout=240, every=sized(0.05, 0.005))
+        self.wait_until(f"{self.log} is ready", lambda: self.is_ready(brokers), timeout=READY_SECONDS,
+                        every=sized(0.05, 0.005))
         return self
 
     def start(self):
@@ -224,7 +229,7 @@ class Cluster:
     def start(self):
         # No node is ready before a majority of the voters runs.
         for node in self.nodes.values():
-            node.launch()
+            node.launch(PATIENT_KAFKA)
         # librdkafka fails its requests to a broker as soon as another one's metadata lacks it.
         for node in self.nodes.values():
             node.wait_ready(len(self.brokers))
